@@ -31,9 +31,10 @@ bucket, or an existing local directory) is a directory to copy the source into.
   bucketdb cp bd://assets/video.mp4 .            ./video.mp4
   bucketdb cp bd://assets/a bd://backup/a        no data moves: the copy shares it
 
-No copy is more accessible than its source. With -p, a download drops the setuid and
-setgid bits of files, names those files and exits with 1, unless you give --allow-suid
-or --no-suid.
+No copy is more accessible than its source. With a mode such as 640, it gets the
+source's group, or else its group gets only what others have. With -p, a download drops
+the setuid and setgid bits of files, names those files and exits with 1, unless you
+give --allow-suid or --no-suid.
 
 A whole bucket as the only source means its contents, like DIR/. does. Empty
 directories are copied too, and holes stay holes. It is an error if a source does
@@ -101,7 +102,8 @@ A file is copied if its size or modification time differs, or with --checksum it
 compared as finely as the local filesystem stores them. Modes, POSIX ACLs, modification times, holes,
 symlinks and empty directories are kept; hard links and other extended attributes are not, and
 owners only for setuid and setgid files. A download drops those two bits of a file, names it and
-exits with 1, unless you give --allow-suid or --no-suid. No copy is more accessible than its source.
+exits with 1, unless you give --allow-suid or --no-suid. No copy is more accessible than its source:
+with a mode such as 640 it gets the source's group, or else its group gets only what others have.
 Between buckets no data passes through the client.
 
 Each file appears whole. Running an interrupted sync again continues it, also within files above
@@ -112,8 +114,8 @@ as a local file named .bucketdb- plus 26 random characters, which sync never upl
 --delete removes what SOURCE lacks, after the copies. It spares what could not be read in SOURCE,
 and all below it. It removes nothing if a copy could not be written, or if more files and
 directories would go than --max-delete allows. But a name whose type has changed is removed before
-its replacement is made; to or from a directory, only with --delete. It refuses a SOURCE without
-files, such as a disk that is not mounted, unless you give --allow-empty-source.
+its replacement is made; to or from a directory, only with --delete. If SOURCE has no regular
+files, like a disk that is not mounted, it refuses to remove anything without --allow-empty-source.
 
 What --exclude matches is neither copied nor removed. A pattern without / matches a name at any
 depth ('*.tmp'), one with / a path from the top ('/build', 'docs/**/*.pdf'), and one that ends in /

@@ -59,7 +59,7 @@ func TestAllModeBitsAreKept(t *testing.T) {
 	}
 	s.Shell(dir, `chmod u-s src/suid; chmod g-s src/shared`)
 	s.changes("attributes shared/, attributes suid", dir+"/src", "bd://box/sync")
-	s.changes("attributes shared/, attributes suid", "bd://box/sync", dir+"/sync")
+	s.changes("attributes shared/, attributes suid", "--allow-suid", "bd://box/sync", dir+"/sync")
 }
 
 func TestSetuidFilesKeepTheirOwners(t *testing.T) {
@@ -77,7 +77,7 @@ func TestSetuidFilesKeepTheirOwners(t *testing.T) {
 	s.Shell(dir, "chmod 6755 src/later")
 	copyAll("sync")
 	s.Shell(dir, `for f in cp/now sync/now sync/later; do stat -c '%n %a %u:%g' $f; [ "$(stat -c '%a %u:%g' $f)" = "6755 1234:99" ]; done`)
-	s.changes("", "bd://other/sync", dir+"/sync")
+	s.changes("", "--allow-suid", "bd://other/sync", dir+"/sync")
 }
 
 func TestPrivateFilesAreNeverExposed(t *testing.T) {

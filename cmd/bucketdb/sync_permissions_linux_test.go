@@ -125,6 +125,77 @@ func TestCopiesGainNothingFromTheACLsOfTheirTarget(t *testing.T) {
 	s.changes("", dir+"/src", "bd://box/sync")
 }
 
+func TestPreservingDownloadInheritsNoACL(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Shell(dir, `mkdir -p src/d/sub down; touch src/d/f; chmod 644 src/d/f; chmod 755 src/d/sub`)
+	setLocalACL(t, dir+"/src/d", object.XattrDefaultACL, aclFor(0o700, 7))
+	s.ok("sync", dir+"/src", "bd://box")
+	for range 2 { // the second time, the directory has its default ACL already
+		s.ok("cp", "-rp", "bd://box", dir+"/down")
+		for _, name := range []string{"/d", "/d/f", "/d/sub"} {
+			if got, want := fmt.Sprint(s.permissions(dir+"/down"+name)), fmt.Sprint(s.permissions(dir+"/src"+name)); got != want {
+				t.Errorf("%s has %q, want %q", name, got, want)
+			}
+		}
+	}
+}
+
+// modeAndGroup is permissions for the mode and the group.
+func (s session) modeAndGroup(path string) string {
+	s.Helper()
+	if location, stored := strings.CutPrefix(path, "bd://"); stored {
+		bucket, key, _ := strings.Cut(location, "/")
+		n, err := s.Client.Attributes(s.Context(), bucket, key)
+		s.Check(err)
+		return fmt.Sprintf("%o %d", n.Mode, n.GID)
+	}
+	var st unix.Stat_t
+	s.Check(unix.Stat(path, &st))
+	return fmt.Sprintf("%o %d", st.Mode&0o7777, st.Gid)
+}
+
+func TestCopiesKeepTheGroupThatTheirModeDependsOn(t *testing.T) {
+	need.Root(t)
+	s, dir := newSession(t), t.TempDir()
+	s.Shell(dir, `mkdir -p src/d; cd src; touch d/f d/root denied team open; chgrp 1234 d d/f denied team open
+		chmod 755 .; chmod 750 d; chmod 640 d/f d/root; chmod 604 denied; chmod 664 team; chmod 644 open`)
+	want := map[string]string{"/d/": "750 1234", "/d/f": "640 1234", "/d/root": "640 0", "/denied": "604 1234", "/team": "664 1234", "/open": "644 0"}
+	check := func(copies ...string) {
+		t.Helper()
+		for _, root := range copies {
+			for name, want := range want {
+				if got := s.modeAndGroup(root + name); got != want {
+					t.Errorf("%s has %s, want %s", root+name, got, want)
+				}
+			}
+		}
+	}
+	check(s.copyAround(dir, "cp", "cp", "-rp")...)
+	check(s.copyAround(dir, "sync", "sync")...)
+
+	s.Shell(dir, `chgrp 99 src/d src/d/f`)
+	want["/d/"], want["/d/f"] = "750 99", "640 99"
+	copies := s.copyAround(dir, "sync", "sync")
+	check(copies...)
+	for i, from := range []string{dir + "/src", copies[0], copies[1]} {
+		s.changes("", from, copies[i])
+	}
+
+	want = map[string]string{"/d/": "750 99", "/d/f": "640 99"}
+	check(s.copyAround(dir, "plain", "cp", "-r")...)
+
+	// A file that is replaced keeps its group, which cannot read a source of another group.
+	want = map[string]string{"/d/f": "640 1234"}
+	s.ok("cp", "bd://box/cp/open", dir+"/cp/d/f")
+	check(dir + "/cp")
+	want = map[string]string{"/d/f": "600 1234"}
+	s.ok("cp", dir+"/src/d/f", "bd://box/cp/d/f")
+	s.ok("cp", "bd://box/sync/d/f", "bd://other/cp/d/f")
+	s.ok("cp", "bd://box/sync/d/f", dir+"/cp/d/f")
+	check("bd://box/cp", "bd://other/cp")
+	s.Shell(dir, `[ $(stat -c %a cp/d/f) = 600 ]`)
+}
+
 func TestPlainCopyOfAPrivateFileIsPrivate(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.Shell(dir, `mkdir -p src/d; cd src; touch secret shared denied d/f; chmod 600 secret; chmod 700 d; chmod 644 d/f`)
@@ -201,15 +272,19 @@ func TestDownloadMakesNoSetuidFileUnlessAllowed(t *testing.T) {
 	}
 	s.fails(exitFailure, "--allow-suid", "cp", "-rp", "bd://box/src", dir+"/cp")
 	wantModes("cp", "755 755 755 2755")
-	s.fails(exitFailure, "2 of the entries", "sync", "--delete", "bd://box/src", dir+"/sync")
+	s.fails(exitFailure, "2 of the files", "sync", "--delete", "bd://box/src", dir+"/sync")
 	s.Shell(dir, `test ! -e sync/extra; chmod 4755 src/later`)
 	s.ok("sync", dir+"/src", "bd://box/src")
-	s.fails(exitFailure, "3 of the entries", "sync", "bd://box/src", dir+"/sync")
+	s.fails(exitFailure, "3 of the files", "sync", "bd://box/src", dir+"/sync")
 	s.changes("", "--no-suid", "bd://box/src", dir+"/sync")
 	wantModes("sync", "755 755 755 2755")
 
-	s.changes("", "bd://box/src", dir+"/src")
 	s.ok("sync", "--allow-suid", "bd://box/src", dir+"/sync")
 	wantModes("sync", "4755 2755 4755 2755")
+	s.changes("attributes later, attributes sgid, attributes suid", "--no-suid", "bd://box/src", dir+"/sync")
+	wantModes("sync", "755 755 755 2755")
+	s.fails(exitFailure, "3 of the files", "sync", "bd://box/src", dir+"/src")
+	wantModes("src", "755 755 755 2755")
+	s.fails(exitFailure, "dropping the setuid or setgid bit of "+dir+"/one", "cp", "-p", "bd://box/src/suid", dir+"/one")
 	s.fails(exitUsage, "not both", "sync", "--allow-suid", "--no-suid", "bd://box/src", dir+"/sync")
 }

@@ -158,6 +158,23 @@ func TestSyncDeleteRefusesASourceWithoutFiles(t *testing.T) {
 	s.changes("delete kept", "--delete", "--allow-empty-source", "bd://other", dir+"/copy")
 }
 
+func TestSyncDeleteRefusesASourceOfSymlinks(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Shell(dir, `mkdir d; ln -s /not/mounted latest`)
+	s.Put("box", "d/kept")
+	s.fails(exitFailure, "--allow-empty-source", "sync", "--delete", dir, "bd://box")
+}
+
+func TestSyncDeleteAcceptsAnEmptySourceIfNothingWouldGo(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Shell(dir, `mkdir -p src/d`)
+	s.Put("box", "cache/x.tmp")
+	for range 2 {
+		s.ok("sync", "--delete", "bd://other", dir+"/new")
+		s.ok("sync", "--delete", "--exclude=*.tmp", dir+"/src", "bd://box")
+	}
+}
+
 func TestSyncKeepsCheckpointsInTheUsersCache(t *testing.T) {
 	dir := t.TempDir()
 	for variable, want := range map[string]string{"XDG_CACHE_HOME": "bucketdb/sync", localfs.HomeVariable: ".cache/bucketdb/sync"} {

@@ -1,7 +1,6 @@
 package dirsync
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/filetree"
@@ -14,26 +13,42 @@ func (s *Syncer) syncAttributes(ctx context.Context, path string, want, have fil
 		return err
 	}
 	if !s.sameAttributes(want, have) {
-		if err := s.completeACL(ctx, path, &want); err != nil {
+		if err := s.completePermissions(ctx, path, &want); err != nil {
 			return err
 		}
 	}
-	var dropped error
-	// A local program that already equals the stored one keeps its setuid bit: it may be the original.
-	if _, toLocal := s.target.(filetree.Local); toLocal && !s.sameAttributes(want, have) {
-		want, dropped = s.Setuid.Apply(want)
+	if _, toLocal := s.target.(filetree.Local); toLocal && !have.NoMode {
+		want = s.files.ApplySetuid(s.target.Describe(path), want)
 	}
-	if s.sameAttributes(want, have) {
-		return dropped
+	if want = s.withAttainableGroup(want, have); s.sameAttributes(want, have) {
+		return nil
 	}
-	return cmp.Or(s.report("attributes", path, 0, func() error { return s.target.SetAttributes(ctx, path, want) }), dropped)
+	return s.report("attributes", path, 0, func() error { return s.target.SetAttributes(ctx, path, want) })
 }
 
-// completeACL reads the ACL of a stored file whose mode looks like a mask, before a copy gets that
-// mode. The listing of an older node does not mark the files that have an ACL.
-func (s *Syncer) completeACL(ctx context.Context, path string, want *filetree.Entry) error {
-	want.Partial = want.ACLs.Access == "" && localfs.MaskWidens(want.Mode)
+// completePermissions reads the group and the ACL of a stored file whose mode depends on them, before
+// a copy gets that mode. The listing of an older node does not mark the files that have an ACL.
+func (s *Syncer) completePermissions(ctx context.Context, path string, want *filetree.Entry) error {
+	want.Partial = !want.Group.Known && want.DependsOnGroup()
 	return s.source.Complete(ctx, path, want)
+}
+
+// withAttainableGroup returns want as the existing entry have is to become.
+func (s *Syncer) withAttainableGroup(want, have filetree.Entry) filetree.Entry {
+	_, toLocal := s.target.(filetree.Local)
+	switch {
+	case want.GroupOnlyWrites() && have.GroupOnlyWrites(): // see groupFits
+		want.Group = have.Group
+	case toLocal && !want.Group.Usable():
+		return want.InGroup(have.Group)
+	}
+	return want
+}
+
+// groupFits reports whether have can stay in its group. An entry that already has a mode such as 0664
+// does: comparing those groups would cost a request for each file of an ordinary tree.
+func groupFits(want, have filetree.Entry) bool {
+	return !want.DependsOnGroup() || want.GroupOnlyWrites() || !want.Group.Known || want.Group == have.Group
 }
 
 func (s *Syncer) sameAttributes(want, have filetree.Entry) bool {
@@ -43,8 +58,12 @@ func (s *Syncer) sameAttributes(want, have filetree.Entry) bool {
 	return s.sameTime(want, have) && (want.NoMode || have.NoMode || samePermissions(want, have))
 }
 
-// samePermissions reports whether SetAttributes would leave the mode and the ACLs of have as they are.
+// samePermissions reports whether SetAttributes would leave the mode, the group and the ACLs of have
+// as they are.
 func samePermissions(want, have filetree.Entry) bool {
+	if !groupFits(want, have) {
+		return false
+	}
 	if have.ACLs.Unsupported {
 		return have.Mode == want.ACLs.Narrow(want.Mode)
 	}
@@ -54,6 +73,9 @@ func samePermissions(want, have filetree.Entry) bool {
 
 // exposes reports whether have may let somebody do what want does not.
 func exposes(have, want filetree.Entry) bool {
+	if !groupFits(want, have) {
+		return true
+	}
 	if have.ACLs.Unsupported {
 		return localfs.Exposes(have.Mode, want.ACLs.Narrow(want.Mode))
 	}

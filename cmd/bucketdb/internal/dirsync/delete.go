@@ -92,17 +92,54 @@ func (s *Syncer) countDeletions(ctx context.Context, dir string, e filetree.Entr
 	return true, nil
 }
 
-// refuseEmptySource fails for --delete if the source has no file to copy. A disk that is not mounted
-// looks like that, and would empty the target.
+// refuseEmptySource fails for --delete if the source has no file to copy, and the target something to
+// delete. A disk that is not mounted looks like that, and would empty the target.
 func (s *Syncer) refuseEmptySource(ctx context.Context) error {
-	if !s.Delete || s.AllowEmptySource {
+	targetIsMissing := s.targetRoot != nil && s.targetRoot.Kind == ""
+	if !s.Delete || s.AllowEmptySource || targetIsMissing {
 		return nil
 	}
 	found, err := s.hasFile(ctx, "")
 	if err != nil || found {
 		return err
 	}
-	return s.errEmptySource()
+	return s.refuseDeletionsBelow(ctx, "")
+}
+
+// refuseDeletionsBelow fails if --delete would remove anything below a directory that both sides have.
+func (s *Syncer) refuseDeletionsBelow(ctx context.Context, dir string) error {
+	listed, err := s.source.List(ctx, dir)
+	var present []filetree.Entry
+	if err == nil {
+		present, err = s.target.List(ctx, dir)
+	}
+	if err != nil && cli.EndsRun(ctx, err) {
+		return err
+	} else if err != nil {
+		return nil // the walk reports it, and deletes nothing there
+	}
+	wanted := s.wantedIn(dir, listed)
+	for _, e := range present {
+		if _, keep := wanted[e.Name]; !keep {
+			err = s.refuseDeletion(ctx, dir, e)
+		} else if e.Kind == filetree.Directory {
+			err = s.refuseDeletionsBelow(ctx, dir+e.Name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// refuseDeletion fails if remove would delete an entry of the target, or anything in it.
+func (s *Syncer) refuseDeletion(ctx context.Context, dir string, e filetree.Entry) error {
+	var left int64
+	_, err := s.countDeletions(ctx, dir, e, &left)
+	if left < 0 {
+		return s.errEmptySource()
+	}
+	return err
 }
 
 func (s *Syncer) errEmptySource() error {
@@ -110,7 +147,7 @@ func (s *Syncer) errEmptySource() error {
 		"Check that its disk is mounted, and what you exclude. To empty the target, add --allow-empty-source.")
 }
 
-// hasFile reports whether the source has a file or symlink to copy below a directory.
+// hasFile reports whether the source has a regular file to copy below a directory.
 func (s *Syncer) hasFile(ctx context.Context, dir string) (bool, error) {
 	listed, err := s.source.List(ctx, dir)
 	if err != nil {
@@ -132,9 +169,10 @@ func (s *Syncer) hasFile(ctx context.Context, dir string) (bool, error) {
 	return false, nil
 }
 
+// containsFile does not count symlinks, which may point to the disk that is not mounted.
 func containsFile(entries map[string]filetree.Entry) bool {
 	for _, e := range entries {
-		if e.Kind == filetree.File || e.Kind == filetree.Symlink {
+		if e.Kind == filetree.File {
 			return true
 		}
 	}
@@ -175,7 +213,11 @@ func (s *Syncer) removeExtra(ctx context.Context) error {
 		return err
 	}
 	if !s.sawFile && !s.AllowEmptySource { // it was emptied before the walk began
-		return s.errEmptySource()
+		for _, e := range s.extra {
+			if err := s.refuseDeletion(ctx, e.in.path, e.Entry); err != nil {
+				return err
+			}
+		}
 	}
 	if err := s.checkDeletions(ctx, s.extra...); err != nil {
 		return fmt.Errorf("%w, so it was not carried out", err)

@@ -155,7 +155,7 @@ func (s *Syncer) Run(ctx context.Context, p *cli.Progress) error {
 	if err = s.removeExtra(ctx); err != nil && cli.EndsRun(ctx, err) {
 		return err
 	}
-	err = errors.Join(err, s.finishDirs(ctx))
+	err = errors.Join(err, s.finishDirs(ctx), s.files.SetuidError())
 	if n := s.changedSources.Load(); n > 0 {
 		err = errors.Join(err, fmt.Errorf("%d of the files changed during the sync, so their copies may be inconsistent; run it again", n))
 	}
@@ -212,7 +212,7 @@ func (s *Syncer) skip(path string, reason error) { s.progress.Skip(s.source.Desc
 
 // SkipOrEnd skips an entry that has failed, and returns the error only if it ends the run.
 func (s *Syncer) skipOrEnd(ctx context.Context, path string, err error) error {
-	if err != nil && !s.isOfSource(err) && !errors.Is(err, transfer.ErrSetuid) {
+	if err != nil && !s.isOfSource(err) {
 		s.unwritten.Store(true)
 	}
 	return s.progress.SkipOrEnd(ctx, s.source.Describe(path), err)

@@ -147,6 +147,9 @@ func (s *Syncer) newDir(path string, want, have *filetree.Entry) *targetDir {
 func interim(want, have filetree.Entry) filetree.Entry {
 	have.Mode &= want.Mode | ^fs.FileMode(0o077)
 	have.ACLs = localfs.ACLs{Access: want.ACLs.Access}
+	if want.DependsOnGroup() {
+		have.Group = want.Group
+	}
 	return have
 }
 
@@ -157,6 +160,7 @@ func (s *Syncer) prepareDir(ctx context.Context, dir *targetDir) (map[string]fil
 		if err := s.target.Complete(ctx, dir.path, dir.have); err != nil {
 			return nil, err
 		}
+		*dir.want = s.withAttainableGroup(*dir.want, *dir.have)
 	}
 	// In a bucket, a directory without attributes stays implicit.
 	if _, local := s.target.(filetree.Local); missing && local || dir.want != nil && (missing || dir.have.Implicit) {
@@ -351,7 +355,7 @@ func (s *Syncer) copyFile(ctx context.Context, path string, want, have filetree.
 		return s.files.Download(ctx, from.At(path), s.target.Describe(path), want.Size)
 	case fromBucket:
 		defer s.progress.AddUnexpected(want.Size)
-		if err := s.completeACL(ctx, path, &want); err != nil {
+		if err := s.completePermissions(ctx, path, &want); err != nil {
 			return err
 		}
 		return s.files.CopyWithin(ctx, from.At(path), to.At(path), want, have.Kind == filetree.File)

@@ -9,6 +9,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// setGroup moves a stored file or directory to a group, which gets no permissions yet.
+func (t Bucket) setGroup(ctx context.Context, at remote.Location, g localfs.Group) error {
+	n, err := t.Client.Attributes(ctx, at.Bucket, at.Key)
+	if err == nil && g.Known && n.GID != g.ID {
+		_, err = t.Client.SetAttributes(ctx, at.Bucket, at.Key, api.SetAttr{GID: &g.ID, Mode: new(n.Mode & 0o1700)})
+	}
+	return err
+}
+
 // setACLs gives a stored file or directory the ACLs of e, before it gets e's mode. A directory keeps
 // its default ACL unless e has one.
 func (t Bucket) setACLs(ctx context.Context, at remote.Location, e Entry) error {
@@ -18,6 +27,9 @@ func (t Bucket) setACLs(ctx context.Context, at remote.Location, e Entry) error 
 		}
 	}
 	if list := e.ACLs.AccessWith(e.Mode); list != nil {
+		if err := t.setGroup(ctx, at, e.Group); err != nil { // the ACL takes effect at once
+			return err
+		}
 		return t.Client.SetObjectXattr(ctx, at.Bucket, at.Key, object.XattrACL, list)
 	}
 	if !localfs.MaskWidens(e.Mode) {

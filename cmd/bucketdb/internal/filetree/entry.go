@@ -31,16 +31,32 @@ type Entry struct {
 	Size     int64
 	Mode     fs.FileMode // the bits that chmod sets
 	ACLs     localfs.ACLs
+	Group    localfs.Group // a bucket's listing lacks it
 	Modified time.Time
 	Target   string // of a symlink
 	SHA256   []byte // nil if it is not stored
 	Implicit bool   // a directory that has no attributes, and vanishes with its last entry
-	Partial  bool   // the listing lacked mode, owner or ACLs, and for a directory modified and implicit too
+	Partial  bool   // the listing lacked mode, owner, group or ACLs, and for a directory modified and implicit too
 
 	Owner    *localfs.Owner // nil unless it is a setuid or setgid file
 	TimeUnit time.Duration  // to which a local filesystem may have rounded modified
 	NoMode   bool           // its filesystem makes the mode up
 	Err      error          // why a listing has only the name and the kind
+}
+
+// DependsOnGroup reports whether the entry would allow somebody more in another group.
+func (e Entry) DependsOnGroup() bool { return e.ACLs.DependsOnGroup(e.Mode) }
+
+// GroupOnlyWrites reports whether the entry has a mode such as 0664, and no ACL.
+func (e Entry) GroupOnlyWrites() bool { return e.ACLs.GroupOnlyWrites(e.Mode) }
+
+// InGroup returns the entry as its copy is to be in a group.
+func (e Entry) InGroup(g localfs.Group) Entry {
+	if e.Group.Known && e.Group != g {
+		e.Mode, e.ACLs = e.ACLs.ForOtherGroup(e.Mode)
+		e.Group = g
+	}
+	return e
 }
 
 // listDirectory returns the entries of a directory in a bucket, in key order. dir.Key is empty or
@@ -59,7 +75,9 @@ func listDirectory(ctx context.Context, client *api.Client, dir remote.Location)
 
 func entryOfObject(name string, obj api.Object) Entry {
 	e := Entry{Name: name, Kind: File, Size: obj.Size, Mode: localfs.FileMode(obj.Mode), Modified: obj.Modified,
-		Target: string(obj.Target), SHA256: obj.SHA256, Partial: obj.Mode == 0 || obj.HasACL || localfs.RunsAsOwner(localfs.FileMode(obj.Mode))}
+		Target: string(obj.Target), SHA256: obj.SHA256}
+	groupDecidesWhoReads := e.DependsOnGroup() && !e.GroupOnlyWrites()
+	e.Partial = obj.Mode == 0 || obj.HasACL || localfs.RunsAsOwner(e.Mode) || groupDecidesWhoReads
 	switch {
 	case strings.HasSuffix(name, "/"):
 		e.Kind, e.Partial = Directory, true
@@ -73,7 +91,8 @@ func entryOfObject(name string, obj api.Object) Entry {
 
 // EntryOfInode describes a stored file or directory, without its name.
 func EntryOfInode(n *object.Inode) Entry {
-	e := Entry{Kind: Special, Mode: localfs.FileMode(n.Mode), ACLs: localfs.StoredACLs(n), Modified: time.Unix(0, n.Mtime), Owner: localfs.StoredOwner(n)}
+	e := Entry{Kind: Special, Mode: localfs.FileMode(n.Mode), ACLs: localfs.StoredACLs(n), Group: localfs.Group{ID: n.GID, Known: true},
+		Modified: time.Unix(0, n.Mtime), Owner: localfs.StoredOwner(n)}
 	switch n.Type {
 	case object.TypeRegular:
 		e.Kind = File

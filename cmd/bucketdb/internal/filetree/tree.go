@@ -37,7 +37,8 @@ type Tree interface {
 	// Unlock makes an existing directory writable until its mode is set.
 	Unlock(dir string, e Entry) error
 	Symlink(ctx context.Context, path, target string) error
-	// SetAttributes sets the time and, except for a symlink, the mode and the ACLs.
+	// SetAttributes sets the time and, except for a symlink, the mode, the ACLs and the group that
+	// they depend on.
 	SetAttributes(ctx context.Context, path string, e Entry) error
 	// Remove deletes a file or an empty directory.
 	Remove(ctx context.Context, path string) error
@@ -74,7 +75,7 @@ func (t Local) List(_ context.Context, dir string) ([]Entry, error) {
 func EntryOfFile(path string, info fs.FileInfo, v localfs.Volume) (Entry, error) {
 	acls, err := localfs.ACLsOf(path, info)
 	e := Entry{Name: info.Name(), Kind: Special, Mode: localfs.PermissionsOf(info), ACLs: acls, Modified: info.ModTime(),
-		TimeUnit: v.TimeUnitOf(info), NoMode: v.NoModes, Owner: localfs.OwnerOf(info)}
+		TimeUnit: v.TimeUnitOf(info), NoMode: v.NoModes, Owner: localfs.OwnerOf(info), Group: localfs.GroupOf(info)}
 	switch info.Mode().Type() {
 	case 0:
 		e.Kind, e.Size = File, info.Size()
@@ -128,7 +129,7 @@ func (t Local) SetAttributes(_ context.Context, path string, e Entry) error {
 	if e.Kind == Symlink {
 		return localfs.TouchSymlink(name, e.Modified)
 	}
-	return localfs.SetAttributes(name, e.Mode, e.ACLs, e.Modified, e.Owner)
+	return localfs.SetAttributes(name, e.Mode, e.ACLs, e.Group, e.Modified, e.Owner)
 }
 
 // Remove accepts a missing file, such as the temporary one of a download that was resumed.
@@ -181,7 +182,7 @@ func (t Bucket) Complete(ctx context.Context, path string, e *Entry) error {
 		return err
 	default:
 		stored := EntryOfInode(n)
-		e.Mode, e.ACLs, e.Modified, e.Owner = stored.Mode, stored.ACLs, stored.Modified, stored.Owner
+		e.Mode, e.ACLs, e.Group, e.Modified, e.Owner = stored.Mode, stored.ACLs, stored.Group, stored.Modified, stored.Owner
 	}
 	e.Partial = false
 	return nil
@@ -205,7 +206,7 @@ func (t Bucket) Mkdir(ctx context.Context, dir string, want *Entry) error {
 	var o api.PutOptions
 	if want != nil {
 		o.Mode = localfs.StoredMode(want.Mode | 0o700)
-		if want.ACLs.DependsOnACL(want.Mode) {
+		if want.DependsOnGroup() {
 			o.Mode &^= 0o077
 		}
 	}
@@ -246,6 +247,9 @@ func (t Bucket) SetAttributes(ctx context.Context, path string, e Entry) error {
 			return err
 		}
 		attr.Mode = new(localfs.StoredMode(e.Mode))
+		if e.Group.Known && e.DependsOnGroup() {
+			attr.GID = &e.Group.ID
+		}
 	}
 	if e.Owner != nil {
 		attr.UID, attr.GID = &e.Owner.UID, &e.Owner.GID

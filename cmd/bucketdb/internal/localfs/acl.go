@@ -86,12 +86,16 @@ func (a ACLs) AccessFits(mode fs.FileMode, want ACLs) bool {
 	return a.Access == want.Access || !want.DependsOnACL(mode)
 }
 
-// setPermissions gives a local file a mode and ACLs. A directory keeps its default ACL unless acls
-// has one. If the filesystem refuses the access ACL, the file gets the narrow mode instead.
-func setPermissions(path string, mode fs.FileMode, acls ACLs) error {
+// setPermissions gives a local file a mode, ACLs and, if it matters to them, a group. A directory
+// keeps its default ACL unless acls has one. If the filesystem refuses the group or the access ACL,
+// the file gets narrower permissions instead.
+func setPermissions(path string, mode fs.FileMode, acls ACLs, group Group) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
+	}
+	if POSIX && group.Known && acls.DependsOnGroup(mode) && !group.giveTo(path, info) {
+		mode, acls = acls.ForOtherGroup(mode)
 	}
 	have, err := ACLsOf(path, info)
 	if err != nil {
@@ -124,12 +128,24 @@ func setPermissions(path string, mode fs.FileMode, acls ACLs) error {
 	return cmp.Or(refused, err)
 }
 
-// DropWideningACL removes the access ACL that a new, empty file or directory has inherited, if that
+// DropACL removes the access ACL that a new file of mode 0600 has inherited.
+func DropACL(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if have, err := ACLsOf(path, info); err != nil || have.Access == "" {
+		return err
+	}
+	return setACL(path, object.XattrACL, nil)
+}
+
+// dropWideningACL removes the access ACL that a new, empty file or directory has inherited, if that
 // gives somebody more than everybody has.
-func DropWideningACL(path string) error {
+func dropWideningACL(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || !MaskWidens(info.Mode()) {
 		return err
 	}
-	return setPermissions(path, info.Mode()&modeBits, ACLs{})
+	return setPermissions(path, info.Mode()&modeBits, ACLs{}, Group{})
 }

@@ -21,6 +21,16 @@ const HomeVariable = "HOME"
 // PermissionsOf returns the mode that a copy of a file gets.
 func PermissionsOf(info fs.FileInfo) fs.FileMode { return info.Mode() & modeBits }
 
+// umask is read at the start, because reading it means changing it for a moment.
+var umask = func() fs.FileMode {
+	mask := unix.Umask(0o077)
+	unix.Umask(mask)
+	return fs.FileMode(mask)
+}()
+
+// GroupOf returns the group of a local file.
+func GroupOf(info fs.FileInfo) Group { return Group{info.Sys().(*syscall.Stat_t).Gid, true} }
+
 // OwnerOf returns nil unless info is of a setuid or setgid file.
 func OwnerOf(info fs.FileInfo) *Owner {
 	if !info.Mode().IsRegular() || !RunsAsOwner(info.Mode()) {

@@ -12,8 +12,13 @@ const (
 	HomeVariable = "USERPROFILE"
 )
 
+const umask fs.FileMode = 0o022
+
 // PermissionsOf applies the usual umask, because Go reports every writable file as 0666 here.
-func PermissionsOf(info fs.FileInfo) fs.FileMode { return info.Mode().Perm() &^ 0o022 }
+func PermissionsOf(info fs.FileInfo) fs.FileMode { return info.Mode().Perm() &^ umask }
+
+// GroupOf returns an unknown group.
+func GroupOf(fs.FileInfo) Group { return Group{} }
 
 // OwnerOf returns nil: no file is setuid or setgid.
 func OwnerOf(fs.FileInfo) *Owner { return nil }

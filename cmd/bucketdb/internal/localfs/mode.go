@@ -63,15 +63,15 @@ func (o *Owner) giveTo(path string) error {
 // Exposes reports whether the mode have lets the group or others do something that want does not.
 func Exposes(have, want fs.FileMode) bool { return have&^want&0o077 != 0 }
 
-// SetAttributes gives a file or directory its owner, time, ACLs and mode. It tries all, because
-// some filesystems refuse owners or modes.
-func SetAttributes(path string, mode fs.FileMode, acls ACLs, modified time.Time, owner *Owner) error {
+// SetAttributes gives a file or directory its owner, group, time, ACLs and mode. It tries all,
+// because some filesystems refuse owners or modes.
+func SetAttributes(path string, mode fs.FileMode, acls ACLs, group Group, modified time.Time, owner *Owner) error {
 	ownerErr := owner.giveTo(path)
 	if ownerErr != nil {
 		mode &^= fs.ModeSetuid | fs.ModeSetgid
 	}
 	timeErr := os.Chtimes(path, time.Time{}, modified)
-	return cmp.Or(ownerErr, timeErr, setPermissions(path, mode, acls))
+	return cmp.Or(ownerErr, timeErr, setPermissions(path, mode, acls, group))
 }
 
 // ReplaceOrRemove calls do, which replaces or removes path, whatever the mode of path.

@@ -3,6 +3,7 @@ package transfer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -84,7 +85,10 @@ func (cp *copier) run(ctx context.Context, sources []string, target string) erro
 	if err := cmp.Or(cp.jobs.Wait(), err); err != nil {
 		return err
 	}
-	return cmp.Or(cp.finishDirs(ctx), cp.progress.SkipError("all others were copied"))
+	if err := cp.finishDirs(ctx); err != nil {
+		return err
+	}
+	return errors.Join(cp.progress.SkipError("all others were copied"), cp.files.SetuidError())
 }
 
 func (cp *copier) isDirTarget(target string) bool {

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,10 +61,14 @@ func (cp *copier) makePrivateDir(ctx context.Context, dir remote.Location, sourc
 	if exists, _, err := remote.ProbeDir(ctx, cp.client, dir); err != nil || exists {
 		return err
 	}
-	hasACL, err := cp.files.passesOnACL(ctx, parentOf(dir))
-	if err == nil {
-		_, err = cp.client.Put(ctx, dir.Bucket, dir.Key, nil, api.PutOptions{Mode: localfs.StoredMode(limited(defaultMode(source), hasACL, source))})
+	in, err := cp.files.passedOnBy(ctx, parentOf(dir))
+	if err != nil {
+		return err
 	}
+	var o api.PutOptions
+	in.mode = defaultMode(source)
+	in.plainOptions(source, &o)
+	_, err = cp.client.Put(ctx, dir.Bucket, dir.Key, nil, o)
 	return err
 }
 
@@ -116,16 +121,14 @@ func (cp *copier) downloadDir(ctx context.Context, from remote.Location, path st
 		if info, err := os.Stat(path); err == nil && info.IsDir() {
 			return nil
 		}
-		if err := os.Mkdir(path, limitOf(*want)); err != nil {
-			return err
-		}
-		return localfs.DropWideningACL(path)
+		return localfs.Create(path, limitOf(*want), want.Group, func(mode fs.FileMode) error { return os.Mkdir(path, mode) })
 	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
 	}
 	cp.dirs = append(cp.dirs, copiedDir{filetree.Local{Root: path}, *want})
-	return localfs.SetAttributes(path, want.Mode|0o700, want.ACLs, want.Modified, nil)
+	// The default ACL comes last, or the entries would inherit it.
+	return localfs.SetAttributes(path, want.Mode|0o700, localfs.ACLs{Access: want.ACLs.Access}, want.Group, want.Modified, nil)
 }
 
 // finishDirs sets the attributes, of children first: a mode may forbid entering.
@@ -148,19 +151,38 @@ func (cp *copier) copyObject(ctx context.Context, from, to remote.Location) erro
 }
 
 // CopyWithin copies the object source inside the store. mayExist says that it may replace a file.
-func (m *Manager) CopyWithin(ctx context.Context, from, to remote.Location, source filetree.Entry, mayExist bool) error {
-	if mayExist {
-		if err := m.restrict(ctx, to, source); err != nil {
+func (m *Manager) CopyWithin(ctx context.Context, from, to remote.Location, source filetree.Entry, mayExist bool) (err error) {
+	needsCare := source.Kind == filetree.File && (isPrivate(source) || !m.Preserve && source.DependsOnGroup())
+	var old *filetree.Entry
+	if mayExist && needsCare {
+		if old, err = m.existingFile(ctx, to); err != nil {
+			return err
+		}
+	}
+	if old != nil { // the copy gets its permissions and its group
+		if err := m.restrict(ctx, to, *old, source, old.Group); err != nil {
 			return err
 		}
 	}
 	if _, err := m.Client.Copy(ctx, from.Bucket, from.Key, api.Target{Bucket: api.Name(to.Bucket), Key: api.Name(to.Key)}, api.Conditions{}); err != nil {
 		return err
 	}
-	if !m.Preserve {
-		return m.restrict(ctx, to, source) // a default ACL of its directory has replaced the source's ACL
+	if m.Preserve {
+		return m.setAttributes(ctx, to, source)
 	}
-	return m.setAttributes(ctx, to, source)
+	if !needsCare || old != nil {
+		return nil
+	}
+	// A new copy has the group of its directory, and its default ACL instead of the source's ACL.
+	made, err := m.existingFile(ctx, to)
+	if err != nil || made == nil {
+		return err
+	}
+	group := made.Group
+	if source.DependsOnGroup() {
+		group = source.Group
+	}
+	return m.restrict(ctx, to, *made, source, group)
 }
 
 // setAttributes gives a new copy in the store the attributes of its source.

@@ -60,28 +60,29 @@ func (m *Manager) downloadWhole(ctx context.Context, from remote.Location, path 
 	if info, err := os.Stat(path); err == nil && !m.Replace && !info.Mode().IsRegular() && !info.IsDir() {
 		return writeInto(path, io.TeeReader(r, m.Progress)) // a device or pipe is written to, not replaced
 	}
-	mode := fs.FileMode(0o600) // until it is whole
+	mode, group := fs.FileMode(0o600), localfs.Group{} // until it is whole
 	if m.Preserve {
 		err = content.loadAttributes(ctx)
 	} else {
-		mode, err = content.plainMode(ctx, path) // less the umask, which os.CreateTemp would not allow for
+		mode, group, err = content.plainPermissions(ctx, path) // less the umask, which os.CreateTemp would not allow for
 	}
 	if err != nil {
 		return err
 	}
-	tmp, err := os.OpenFile(filepath.Join(filepath.Dir(path), localfs.TemporaryName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-	if err != nil {
-		return err
-	}
+	var tmp *os.File
 	defer func() {
-		if err != nil {
+		if err != nil && tmp != nil {
+			tmp.Close()
 			os.Remove(tmp.Name())
 		}
 	}()
-	if localfs.MaskWidens(mode) {
-		if err := localfs.DropWideningACL(tmp.Name()); err != nil {
-			return errors.Join(err, tmp.Close())
-		}
+	temporary := filepath.Join(filepath.Dir(path), localfs.TemporaryName())
+	err = localfs.Create(temporary, mode, group, func(mode fs.FileMode) (err error) {
+		tmp, err = os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	if err := cmp.Or(content.writeTo(ctx, tmp, r.Length), tmp.Close()); err != nil {
 		return err
@@ -261,8 +262,8 @@ func (c *objectContent) skipHole(ctx context.Context) {
 // file that the filesystem refuses them for is kept all the same.
 func (c *objectContent) install(temporary, path string) (err error) {
 	if c.files.Preserve {
-		e, dropped := c.files.Setuid.Apply(filetree.EntryOfInode(c.attr))
-		err = cmp.Or(localfs.SetAttributes(temporary, e.Mode, e.ACLs, c.obj.Modified, e.Owner), dropped)
+		e := c.files.ApplySetuid(path, filetree.EntryOfInode(c.attr))
+		err = cmp.Or(localfs.DropACL(temporary), localfs.SetAttributes(temporary, e.Mode, e.ACLs, e.Group, c.obj.Modified, e.Owner))
 	}
 	if err := localfs.ReplaceOrRemove(path, func() error { return os.Rename(temporary, path) }); err != nil {
 		return err

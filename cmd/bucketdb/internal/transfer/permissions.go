@@ -3,7 +3,7 @@ package transfer
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -18,32 +18,40 @@ import (
 )
 
 // This file keeps a copy from being more accessible than its source. With Preserve, the copy gets the
-// source's mode and ACLs. Without, it gets what any new file would, less what its source denies.
+// source's mode and ACLs. Without, it gets what its target gives it, less what its source denies.
+// Either way it gets the group that those permissions depend on, or narrower ones.
 
 // Setuid says what a download does with the setuid and setgid bits of a file. Anyone who can write
 // to a bucket can give a file those bits and any owner.
 type Setuid int
 
 const (
-	RefuseSetuid Setuid = iota // drop the bits, and fail with ErrSetuid once the file is copied
+	RefuseSetuid Setuid = iota // drop the bits, name the file, and fail at the end
 	AllowSetuid
 	DropSetuid
 )
 
-// ErrSetuid is the error for a file that has been copied under RefuseSetuid.
-var ErrSetuid = cli.Advise(errors.New("it was copied without its setuid or setgid bit"),
-	"Add --allow-suid to keep those bits if you trust everyone who can write to the bucket, or --no-suid to drop them.")
-
-// Apply returns a stored entry as its download is to be. The error is nil or ErrSetuid.
-func (s Setuid) Apply(e filetree.Entry) (filetree.Entry, error) {
-	if s == AllowSetuid || e.Kind != filetree.File || !localfs.RunsAsOwner(e.Mode) {
-		return e, nil
+// ApplySetuid returns a stored entry as its download to path is to be.
+func (m *Manager) ApplySetuid(path string, e filetree.Entry) filetree.Entry {
+	if m.Setuid == AllowSetuid || e.Kind != filetree.File || !localfs.RunsAsOwner(e.Mode) {
+		return e
+	}
+	if m.Setuid == RefuseSetuid && localfs.POSIX {
+		m.refusedSetuid.Add(1)
+		m.Progress.Printf("dropping the setuid or setgid bit of %s", cli.Quote(path))
 	}
 	e.Mode, e.Owner = e.Mode&^(fs.ModeSetuid|fs.ModeSetgid), nil
-	if s == DropSetuid || !localfs.POSIX {
-		return e, nil
+	return e
+}
+
+// SetuidError returns nil unless ApplySetuid has dropped bits under RefuseSetuid.
+func (m *Manager) SetuidError() error {
+	n := m.refusedSetuid.Load()
+	if n == 0 {
+		return nil
 	}
-	return e, ErrSetuid
+	return cli.Advise(fmt.Errorf("the copies of %d of the files lack their setuid or setgid bits", n),
+		"Add --allow-suid to keep those bits if you trust everyone who can write to the bucket, or --no-suid to drop them.")
 }
 
 // limitOf returns the permissions that a copy of e may have if it does not get e's ACL.
@@ -84,20 +92,53 @@ func (m *Manager) existingFile(ctx context.Context, at remote.Location) (*filetr
 	return new(filetree.EntryOfInode(n)), nil
 }
 
-// inheritedBy returns the mode that an upload of source would get if it named none, and whether it
-// would get an ACL: from the file that it replaces, or else from its directory.
-func (m *Manager) inheritedBy(ctx context.Context, source filetree.Entry, to remote.Location) (_ fs.FileMode, hasACL bool, _ error) {
-	old, err := m.existingFile(ctx, to)
-	if object.IsKind(err, object.KindPermission) { // a user may write what a policy forbids reading
-		return 0o600, false, nil
-	} else if err != nil {
-		return 0, false, err
+// inheritance is what an upload gets unless it names something else.
+type inheritance struct {
+	mode     fs.FileMode
+	hasACL   bool // or may have one
+	uid      uint32
+	group    localfs.Group // unknown, like uid, if a policy forbids reading it
+	replaces bool
+}
+
+// nameGroup makes an upload get a group, and reports whether its options can say that. They name a
+// group only together with a user, and take 0:0 for none.
+func (in inheritance) nameGroup(g localfs.Group, o *api.PutOptions) bool {
+	if !g.Known {
+		return true
 	}
-	if old != nil {
-		return old.Mode, old.ACLs.Access != "", nil
+	if !in.group.Known || in.uid == 0 && g.ID == 0 {
+		return g == in.group
 	}
-	hasACL, err = m.passesOnACL(ctx, parentOf(to))
-	return defaultMode(source), hasACL, err
+	o.UID, o.GID = in.uid, g.ID
+	return true
+}
+
+// plainOptions sets the mode and the group for the upload of a private source without Preserve. A
+// file that is replaced keeps its group.
+func (in inheritance) plainOptions(source filetree.Entry, o *api.PutOptions) {
+	if in.replaces || !source.DependsOnGroup() || !in.nameGroup(source.Group, o) {
+		source = source.InGroup(in.group)
+	}
+	o.Mode = cmp.Or(localfs.StoredMode(limited(in.mode, in.hasACL, source)), 0o400)
+}
+
+// inheritedBy returns what an upload of source gets from the file that it replaces, or else from its
+// directory.
+func (m *Manager) inheritedBy(ctx context.Context, source filetree.Entry, to remote.Location) (inheritance, error) {
+	n, err := m.Client.Attributes(ctx, to.Bucket, to.Key)
+	switch {
+	case object.IsKind(err, object.KindPermission): // a user may write what a policy forbids reading
+		return inheritance{mode: 0o600}, nil
+	case err == nil && n.Type == object.TypeRegular:
+		old := filetree.EntryOfInode(n)
+		return inheritance{mode: old.Mode, hasACL: old.ACLs.Access != "", uid: n.UID, group: old.Group, replaces: true}, nil
+	case err != nil && !object.IsKind(err, object.KindNotFound):
+		return inheritance{}, err
+	}
+	in, err := m.passedOnBy(ctx, parentOf(to))
+	in.mode = defaultMode(source)
+	return in, err
 }
 
 func parentOf(at remote.Location) remote.Location {
@@ -105,26 +146,26 @@ func parentOf(at remote.Location) remote.Location {
 	return at
 }
 
-// passesOnACL reports whether a directory has a default ACL, or may have one. A directory that is
-// missing or implicit has that of its parent.
-func (m *Manager) passesOnACL(ctx context.Context, dir remote.Location) (bool, error) {
-	if cached, ok := m.defaultACLs.Load(dir); ok {
-		return cached.(bool), nil
+// passedOnBy returns what the new entries of a directory get, apart from their mode. A directory that
+// is missing or implicit passes on what its parent does.
+func (m *Manager) passedOnBy(ctx context.Context, dir remote.Location) (inheritance, error) {
+	if cached, ok := m.inheritances.Load(dir); ok {
+		return cached.(inheritance), nil
 	}
 	n, err := m.directoryInode(ctx, dir)
-	passes := true
+	in := inheritance{hasACL: true}
 	switch {
 	case err == nil:
-		passes = n.Xattrs[object.XattrDefaultACL] != nil
+		in = inheritance{hasACL: n.Xattrs[object.XattrDefaultACL] != nil, uid: n.UID, group: filetree.EntryOfInode(n).Group}
 	case object.IsKind(err, object.KindNotFound) && dir.Key != "":
-		if passes, err = m.passesOnACL(ctx, parentOf(dir)); err != nil {
-			return false, err
+		if in, err = m.passedOnBy(ctx, parentOf(dir)); err != nil {
+			return in, err
 		}
 	case !object.IsKind(err, object.KindPermission):
-		return false, err
+		return in, err
 	}
-	m.defaultACLs.Store(dir, passes)
-	return passes, nil
+	m.inheritances.Store(dir, in)
+	return in, nil
 }
 
 func (m *Manager) directoryInode(ctx context.Context, dir remote.Location) (*object.Inode, error) {
@@ -145,18 +186,25 @@ func (m *Manager) uploadAttributes(ctx context.Context, source filetree.Entry, t
 		if source.Kind == filetree.Special || !isPrivate(source) {
 			return false, nil
 		}
-		mode, hasACL, err := m.inheritedBy(ctx, source, to)
-		o.Mode = cmp.Or(localfs.StoredMode(limited(mode, hasACL, source)), 0o400)
+		in, err := m.inheritedBy(ctx, source, to)
+		in.plainOptions(source, o)
 		return false, err
 	}
 	// The options take a mode of 0, and the owner 0:0, for none.
 	later = source.Mode == 0 || source.Owner != nil && *source.Owner == localfs.Owner{} || source.ACLs.Access != ""
-	if !later && localfs.MaskWidens(source.Mode) {
-		_, hasACL, err := m.inheritedBy(ctx, source, to)
-		if err != nil {
+	if !later && source.DependsOnGroup() {
+		in, err := m.inheritedBy(ctx, source, to)
+		switch {
+		case err != nil:
 			return false, err
+		case in.hasACL && localfs.MaskWidens(source.Mode):
+			later = true
+		case source.Owner != nil: // that has the group
+		case !in.group.Known: // the policy may forbid setting attributes too
+			source = source.InGroup(in.group)
+		default:
+			later = !in.nameGroup(source.Group, o)
 		}
-		later = hasACL
 	}
 	o.Mode, o.Mtime = localfs.StoredMode(source.Mode), source.Modified
 	if later {
@@ -167,44 +215,54 @@ func (m *Manager) uploadAttributes(ctx context.Context, source filetree.Entry, t
 	return later, nil
 }
 
-// restrict takes from the stored file at a key, if there is one, what source denies. A copy inside the
-// store gets the permissions of the file that it replaces, so this must come before it.
-func (m *Manager) restrict(ctx context.Context, at remote.Location, source filetree.Entry) error {
-	if source.Kind != filetree.File || !isPrivate(source) {
+// restrict takes from a stored file what source denies, and gives it a group.
+func (m *Manager) restrict(ctx context.Context, at remote.Location, have, source filetree.Entry, group localfs.Group) error {
+	source = source.InGroup(group)
+	mode := have.Mode
+	if isPrivate(source) && (mode.Perm() != source.Mode.Perm() || have.ACLs.Access != source.ACLs.Access) {
+		mode = limited(mode, have.ACLs.Access != "", source)
+	}
+	if mode == have.Mode && group == have.Group {
 		return nil
 	}
-	old, err := m.existingFile(ctx, at)
-	if err != nil || old == nil || old.Mode.Perm() == source.Mode.Perm() && old.ACLs.Access == source.ACLs.Access {
-		return err
+	attr := api.SetAttr{Mode: new(localfs.StoredMode(mode))}
+	if group != have.Group {
+		attr.GID = &group.ID
 	}
-	if mode := limited(old.Mode, old.ACLs.Access != "", source); mode != old.Mode {
-		_, err = m.Client.SetAttributes(ctx, at.Bucket, at.Key, api.SetAttr{Mode: new(localfs.StoredMode(mode))})
-	}
+	_, err := m.Client.SetAttributes(ctx, at.Bucket, at.Key, attr)
 	return err
 }
 
-// plainMode returns the mode, before the umask, of a download to path without Preserve. The download
-// replaces a file that is there, and so must not be more accessible than that one either.
-func (c *objectContent) plainMode(ctx context.Context, path string) (fs.FileMode, error) {
-	mode, source := fs.FileMode(0o666), filetree.Entry{Mode: localfs.FileMode(c.obj.Mode)}
+// plainPermissions returns the mode, before the umask, and the group of a download to path without
+// Preserve. The download replaces a file that is there, and so must not be more accessible than that
+// one either.
+func (c *objectContent) plainPermissions(ctx context.Context, path string) (mode fs.FileMode, group localfs.Group, _ error) {
+	mode, source := 0o666, filetree.Entry{Mode: localfs.FileMode(c.obj.Mode)}
 	// An older node does not say that an object has an ACL, but the mask of most shows it.
-	if c.obj.HasACL || localfs.MaskWidens(source.Mode) {
+	if c.obj.HasACL || source.DependsOnGroup() {
 		switch err := c.loadAttributes(ctx); {
 		case err == nil:
 			source = filetree.EntryOfInode(c.attr)
 		case object.IsKind(err, object.KindPermission) || object.IsKind(err, object.KindUnauthenticated): // a policy allows only the content
 			source.Mode = 0o600
 		default:
-			return 0, err
+			return 0, group, err
+		}
+	}
+	if isPrivate(source) {
+		group = source.Group
+	}
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+		old, err := filetree.EntryOfFile(path, info, localfs.Volume{})
+		if err != nil {
+			return 0, group, err
+		}
+		if mode &= limitOf(old); old.DependsOnGroup() {
+			group, source = old.Group, source.InGroup(old.Group)
 		}
 	}
 	if source.Mode != 0 {
 		mode &= limitOf(source)
 	}
-	info, err := os.Stat(path)
-	if err != nil || !info.Mode().IsRegular() {
-		return mode, nil
-	}
-	old, err := filetree.EntryOfFile(path, info, localfs.Volume{})
-	return mode & limitOf(old), err
+	return mode, group, nil
 }

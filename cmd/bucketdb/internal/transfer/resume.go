@@ -79,7 +79,7 @@ func isInterruption(ctx context.Context, err error) bool {
 
 // beginUpload continues the checkpoint's upload and returns its parts by number, or creates one.
 func (m *Manager) beginUpload(ctx context.Context, c *checkpoint, size int64, to remote.Location, o api.PutOptions) (id string, stored map[int]api.Part, err error) {
-	version := fmt.Sprint(size, o.Mtime.UnixNano(), o.Mode)
+	version := fmt.Sprint(size, o.Mtime.UnixNano(), o.Mode, o.UID, o.GID)
 	if c != nil && c.Upload != "" {
 		if c.Version == version {
 			list, err := m.Client.Parts(ctx, to.Bucket, to.Key, c.Upload, 0, maxParts)

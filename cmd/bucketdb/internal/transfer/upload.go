@@ -47,8 +47,9 @@ type Manager struct {
 	Checkpoints Checkpoints
 	PartSize    int64 // overrides the default
 
-	noSparse    atomic.Bool // the node has refused a file with holes
-	defaultACLs sync.Map    // what passesOnACL has found, by remote.Location
+	noSparse      atomic.Bool  // the node has refused a file with holes
+	inheritances  sync.Map     // what passedOnBy has found, by remote.Location
+	refusedSetuid atomic.Int64 // files
 }
 
 func (m *Manager) isLarge(size int64) bool { return size > cmp.Or(partJobs*m.PartSize, multipartFrom) }
