@@ -147,11 +147,14 @@ func (a *app) applyCommand() *cobra.Command {
 		Use:   "apply FILE",
 		Short: "Make the cluster's configuration match a file",
 		Long: `Make the cluster match a file that 'bucketdb cluster export' has printed, or - for standard input.
-The command shows the differences first, and asks on a terminal. It removes and turns off nothing
-unless you pass --prune. It never deletes a bucket, and locks out neither root nor the user who
-runs it. It validates the whole file first, takes access away before it gives any, and gives none
-after a change has failed. A user or key that was removed returns only with --revive. Run it again
-to resume it.
+The command shows the differences first, and asks on a terminal. It never deletes a bucket, and
+locks out neither root nor the user who runs it. It validates the whole file first, takes access
+away before it gives any, and gives none after a change has failed. A user or key that was removed
+returns only with --revive. Run it again to resume it.
+
+Unless you pass --prune, whatever the file omits stays, even one limit of a quota, and false or 0
+counts as omitted. If a list in the file, such as the lifecycle rules or a policy's statements,
+lacks something that the cluster has, the command names that and changes nothing.
 
 The exit code is 1 if a change has failed or cannot be made, and 0 otherwise.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
@@ -164,6 +167,9 @@ The exit code is 1 if a change has failed or cannot be made, and 0 otherwise.`,
 			return "", err
 		}
 		plan, err := cluster.Compare(want, o)
+		if errors.Is(err, clusterconfig.ErrWouldRemove) {
+			return "", cli.Advise(err, "Add it to the file. To remove it, edit the output of 'bucketdb cluster export', and apply that with --prune.")
+		}
 		if err == nil {
 			err = plan.Check(ctx, client)
 		}

@@ -26,6 +26,9 @@ type row[T any] struct {
 	// merge amends the value that Takeover has chosen, given the other one.
 	merge func(chosen, other T) T
 
+	// keep is Setting.Keep for two values that are set. Every value that has parts needs it (omitted.go).
+	keep func(old T, wanted *T) (kept []string, err error)
+
 	// narrow returns the old value without what the wanted one takes away.
 	narrow func(old, wanted T) T
 	addTo  func(*api.BucketChange, T)
@@ -101,6 +104,13 @@ func (r *row[T]) Compare(old, wanted Bucket) (d Difference) {
 		r.review(*r.field(&old), *r.field(&wanted), &d)
 	}
 	return d
+}
+
+func (r *row[T]) Keep(wanted *Bucket, old Bucket) (kept []string, err error) {
+	if r.keep == nil || isEmpty(*r.field(&old)) || isEmpty(*r.field(wanted)) {
+		return nil, nil
+	}
+	return r.keep(*r.field(&old), r.field(wanted))
 }
 
 func (r *row[T]) Narrow(wanted *Bucket, old Bucket) (takes bool) {

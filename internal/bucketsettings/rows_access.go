@@ -23,6 +23,7 @@ var publicAccessBlock = &row[*Block]{
 	Facts: Facts{Name: "public_access_block", Title: "public access block", Attribute: policy.BlockAttribute, Effects: Restricts,
 		Takeover: TakeTheirs, Restore: WithRoot},
 	field: func(b *Bucket) **Block { return &b.PublicAccessBlock },
+	keep:  keepBlock,
 	narrow: func(old, wanted *Block) *Block {
 		if old == nil || wanted == nil {
 			return cmp.Or(wanted, old)
@@ -39,6 +40,7 @@ var publicAccessBlock = &row[*Block]{
 var bucketPolicy = &row[string]{
 	Facts: Facts{Name: "policy", Title: "policy", Attribute: policy.Attribute, Effects: Admits | Restricts, Takeover: TakeTheirs, Restore: WithRoot},
 	field: func(b *Bucket) *string { return &b.Policy },
+	keep:  keepStatements,
 	review: func(_, wanted string, d *Difference) {
 		d.warnIf(policy.Kept([]byte(wanted)).AllowsEveryone(), admitsEveryone)
 	},
@@ -73,6 +75,7 @@ var ownership = &row[string]{
 var acl = &row[[]ACLGrant]{
 	Facts: Facts{Name: "acl", Title: "ACL", Attribute: policy.ListAttribute, Effects: Admits, Takeover: TakeTheirs, Restore: Never},
 	field: func(b *Bucket) *[]ACLGrant { return &b.ACL },
+	keep:  keepEntries[ACLGrant],
 	validate: func(grants *[]ACLGrant) (err error) {
 		for i := range *grants {
 			err = cmp.Or(err, configtext.Choose("a permission", &(*grants)[i].Permission, policy.Permissions()...))
@@ -114,6 +117,7 @@ var Owner Setting = &row[string]{
 var corsRules = &row[[]cors.Rule]{
 	Facts: Facts{Name: "cors", Title: "CORS rules", Attribute: cors.Attribute, Takeover: TakeTheirs, Restore: WithRoot},
 	field: func(b *Bucket) *[]cors.Rule { return &b.CORS },
+	keep:  keepCORS,
 	validate: func(rules *[]cors.Rule) error {
 		for _, r := range *rules {
 			for i := range r.AllowedMethods {
@@ -131,6 +135,7 @@ var corsRules = &row[[]cors.Rule]{
 var tags = &row[map[string]string]{
 	Facts: Facts{Name: "tags", Title: "tags", Attribute: object.XattrTags, Takeover: TakeTheirs, Restore: WithRoot},
 	field: func(b *Bucket) *map[string]string { return &b.Tags },
+	keep:  keepTags,
 	decode: func(raw []byte, _ object.InodeID) map[string]string {
 		query, err := url.ParseQuery(string(raw))
 		if err != nil {

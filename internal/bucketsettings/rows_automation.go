@@ -30,6 +30,7 @@ func CheckSchedule(s api.SnapshotSchedule) error {
 var snapshots = &row[api.SnapshotSchedule]{
 	Facts:    Facts{Name: "snapshots", Title: "snapshot schedule", Effects: Deletes, Takeover: KeepOwnAndReport, Restore: Never},
 	field:    func(b *Bucket) *api.SnapshotSchedule { return &b.Snapshots },
+	keep:     KeepFields[api.SnapshotSchedule],
 	validate: func(s *api.SnapshotSchedule) error { return CheckSchedule(*s) },
 	review: func(old, wanted api.SnapshotSchedule, d *Difference) {
 		d.warnIf(d.New != "" && (wanted.Hourly < old.Hourly || wanted.Daily < old.Daily || wanted.Weekly < old.Weekly), "expires snapshots")
@@ -45,6 +46,7 @@ var Lifecycle Setting = &row[api.LifecycleRules]{
 	Facts: Facts{Name: "lifecycle", Title: "lifecycle rules", Attribute: lifecycle.Attribute, Effects: Deletes,
 		PatchField: "lifecycle", Action: "s3:PutLifecycleConfiguration", Takeover: TakeTheirsOff, Restore: Never},
 	field: func(b *Bucket) *api.LifecycleRules { return &b.Lifecycle },
+	keep:  keepRules,
 	review: func(old, wanted api.LifecycleRules, d *Difference) {
 		old = slices.Clone(old)
 		for i := range min(len(old), len(wanted)) {
@@ -102,6 +104,7 @@ var webhook = &row[api.Webhook]{
 	Facts: Facts{Name: "webhook", Title: "webhooks", Effects: Admits, PatchField: "webhook", Takeover: KeepOwnAndReport, Restore: Never,
 		AdminOnly: "only an administrator can set a webhook, because the nodes can reach any address in their network"},
 	field: func(b *Bucket) *api.Webhook { return &b.Webhook },
+	keep:  keepWebhook,
 	validate: func(h *api.Webhook) error {
 		h.Secret = strings.TrimPrefix(h.Secret, "whsec_")
 		if h.URL == "" {

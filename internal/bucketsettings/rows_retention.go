@@ -73,6 +73,7 @@ var objectLock = &row[*api.ObjectLock]{
 	Facts: Facts{Name: "object_lock", Title: "object lock and its default retention", PatchField: "object_lock", Action: actionObjectLock,
 		Takeover: KeepOwnAndReport, Restore: WithLocks},
 	field: func(b *Bucket) **api.ObjectLock { return &b.ObjectLock },
+	keep:  keepRetention,
 	validate: func(lock **api.ObjectLock) error {
 		err := configtext.Choose("the mode of object lock", &(*lock).Mode, "", governance, compliance)
 		if err == nil {

@@ -114,6 +114,7 @@ var quota = &row[api.Quota]{
 	Facts: Facts{Name: "quota", Title: "quota", PatchField: "quota", Takeover: TakeTheirs, Restore: AfterData,
 		AdminOnly: "only an administrator can change a quota, because it also limits the bucket's owner"},
 	field:    func(b *Bucket) *api.Quota { return &b.Quota },
+	keep:     KeepFields[api.Quota],
 	validate: checkQuota,
 	addTo:    func(change *api.BucketChange, q api.Quota) { change.Quota = &q },
 	load:     func(s Stored) api.Quota { return s.Quota },

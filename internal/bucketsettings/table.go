@@ -70,6 +70,9 @@ type Setting interface {
 	Secrets(b *Bucket) map[string]*string
 	// Compare says what Write would do to a bucket.
 	Compare(old, wanted Bucket) Difference
+	// Keep gives a wanted value the parts of the old one that it omits, and names them. It fails if a
+	// part would be lost all the same. A setting that is omitted as a whole stays omitted.
+	Keep(wanted *Bucket, old Bucket) (kept []string, err error)
 	// Narrow replaces a wanted value by one that admits and deletes no more than either that or the old
 	// one, and reports whether the change takes anything away.
 	Narrow(wanted *Bucket, old Bucket) (takes bool)

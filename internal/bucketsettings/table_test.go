@@ -91,6 +91,16 @@ func TestRowsDecideWhatACopyDoes(t *testing.T) {
 	}
 }
 
+func TestRowsWithPartsKeepThem(t *testing.T) {
+	for _, s := range All() {
+		r := reflect.ValueOf(s).Elem()
+		kind := r.FieldByName("field").Type().Out(0).Elem().Kind()
+		if kind != reflect.String && kind != reflect.Bool && r.FieldByName("keep").IsNil() {
+			t.Errorf("a file that names one part of %s would remove the others", s.About().Name)
+		}
+	}
+}
+
 func TestCommandsParseTheirWords(t *testing.T) {
 	for _, s := range rowsWith(func(f Facts) bool { return f.Command != nil }) {
 		shown := map[string]bool{}

@@ -218,6 +218,9 @@ func (c Cluster) Compare(want *Document, o Options) (*Plan, error) {
 	}
 	p := &planner{have: c, want: want.Clone(), prune: o.Prune, revive: o.Revive, removed: removalsOf(c.Origin.Removed), disabled: map[string]bool{}}
 	p.want.revealSecrets(c.Clone().HideSecrets())
+	if err := p.keepOmitted(); err != nil {
+		return nil, err
+	}
 	p.remember(p.learn(want.Origin.Removed, want))
 	for name, u := range sorted(p.want.Users) {
 		switch {
@@ -334,7 +337,7 @@ func (p *planner) settings() {
 }
 
 // fieldsOf returns the fields that are set, by their names in JSON.
-func fieldsOf[T api.SettingsChange | api.Limits | api.ProviderSettings](value T) (fields map[string]json.RawMessage) {
+func fieldsOf[T api.SettingsChange | api.Limits](value T) (fields map[string]json.RawMessage) {
 	raw, _ := json.Marshal(value) // these types have only numbers and strings
 	_ = json.Unmarshal(raw, &fields)
 	return fields

@@ -24,9 +24,7 @@ func (p *planner) addUsersAndProviders() {
 	for name, want := range sorted(p.want.Providers) {
 		old := p.have.Providers[name].Settings
 		narrowed := old
-		if !p.prune {
-			p.keepOmitted(name, &want.Settings, old)
-		}
+		want.Settings.MaxSession = cmp.Or(want.Settings.MaxSession, defaultMaxSession)
 		narrowed.Audiences = slices.DeleteFunc(slices.Clone(old.Audiences), func(a string) bool { return !slices.Contains(want.Settings.Audiences, a) })
 		var take request
 		if len(narrowed.Audiences) < len(old.Audiences) && old.ClientSecret != Hidden && (old.ClientID != "" || len(narrowed.Audiences) > 0) && !p.exact {
@@ -43,17 +41,6 @@ func (p *planner) addUsersAndProviders() {
 		}
 		if lacks && !has(p.have.Providers, name) {
 			delete(p.want.Providers, name)
-		}
-	}
-}
-
-// keepOmitted gives a provider's settings what they lack, because a request replaces them as a whole.
-func (p *planner) keepOmitted(provider string, want *api.ProviderSettings, old api.ProviderSettings) {
-	had, wanted := fieldsOf(old), fieldsOf(*want)
-	for name, value := range sorted(had) {
-		if !has(wanted, name) {
-			p.Withheld = append(p.Withheld, Change{Subject: subject("provider", provider), Setting: name, Old: exists})
-			_ = json.Unmarshal(fmt.Appendf(nil, "{%q:%s}", name, value), want) // it was just encoded
 		}
 	}
 }

@@ -92,7 +92,6 @@ func normalizeRoles(grants map[string]string, roles ...string) (err error) {
 }
 
 func (p *Provider) normalize() (err error) {
-	p.Settings.MaxSession = cmp.Or(p.Settings.MaxSession, int64(control.LongestSession/time.Second))
 	if len(p.Arrived) > 0 {
 		return errors.New("only a promotion brings arrived rules: list them under rules")
 	}
