@@ -50,6 +50,9 @@ pass --skip encryption. Without --history, only a bucket that encrypts by defaul
 
   bucketdb import --from-s3 http://minio:9000 --all --iam minio-iam-info.zip --dry-run
 
+--dry-run checks roles, policies, limits and quotas. It reads no content and tries no write, so the
+import can still fail.
+
 You can run it again at any time: it copies new and updated objects, and resumes an interrupted
 import. With history it also deletes its own copies of what the source has deleted, but changes
 nothing that was written here, and shortens no lock. Give the last run --verify.
@@ -87,7 +90,7 @@ the cause.`,
 	flags.BoolVar(&o.History, "history", false, "also copy versions, delete markers, locks, encryption and the bucket's settings")
 	flags.StringVar(&f.iam, "iam", "", "with --all, add the users in this `FILE` of 'mc admin cluster iam export'")
 	flags.StringVar(&f.minioConfig, "minio-config", "", "take the addresses and tokens of webhooks from this `FILE` of 'mc admin config export'")
-	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, list what cannot be carried, and exit as the import would")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, list what cannot be carried, and exit with 1 if the import is expected to fail")
 	flags.BoolVar(&o.Verify, "verify", false, "also read every version on both sides, and compare the two")
 	flags.BoolVar(&o.TrustSource, "trust-source", false, "with --history, follow a bucket that was made again or is empty, and delete the copies of what it lacks")
 	flags.StringSliceVar(&o.Skip, "skip", nil, "leave out the setting or the part with this `NAME`: "+strings.Join(s3import.Skippable(), ", "))

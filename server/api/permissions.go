@@ -14,14 +14,25 @@ type Permissions struct {
 
 // BucketPermissions is the part of Permissions that is about one bucket.
 type BucketPermissions struct {
-	Name    Name     `json:"name"`
-	Actions []string `json:"actions"`
+	Name     Name     `json:"name"`
+	Actions  []string `json:"actions"`
+	ReadOnly bool     `json:"read_only,omitempty"` // it is the target of a mirror
 }
 
 // Permissions returns what the caller may do in the cluster and in a bucket. The bucket is omitted if it does
 // not exist, or if the caller may do nothing in it.
 func (c *Client) Permissions(ctx context.Context, bucket string) (p Permissions, err error) {
-	k := &call{op: "get permissions", bucket: bucket, method: "GET", path: "/permissions", query: url.Values{"bucket": {bucket}}, since: standbyRelease}
+	return c.permissions(ctx, url.Values{"bucket": {bucket}})
+}
+
+// KeyPermissions is Permissions for one key, which need not exist. A key that ends in a slash stands for the
+// keys below it, of which it is enough that one allows an action.
+func (c *Client) KeyPermissions(ctx context.Context, bucket, key string) (Permissions, error) {
+	return c.permissions(ctx, url.Values{"bucket": {bucket}, "key": {key}})
+}
+
+func (c *Client) permissions(ctx context.Context, query url.Values) (p Permissions, err error) {
+	k := &call{op: "get permissions", bucket: query.Get("bucket"), method: "GET", path: "/permissions", query: query, since: standbyRelease}
 	err = c.doJSON(ctx, k, &p)
 	return p, err
 }

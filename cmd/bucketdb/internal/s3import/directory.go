@@ -40,7 +40,7 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 	if !im.DryRun {
 		have, changed, err = im.writeDir(ctx, v, d, have)
 	} else if isNew {
-		err = im.previewWrite()
+		err = im.previewPut(ctx, v.key)
 	}
 	if err != nil {
 		return err

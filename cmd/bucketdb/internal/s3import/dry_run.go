@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
@@ -20,9 +22,13 @@ import (
 
 // forecast is what a dry run knows of its target.
 type forecast struct {
-	actions []string // that the caller may do in it, if it exists
-	quota   api.Quota
-	usage   api.BucketUsage
+	api.BucketPermissions      // of the caller, if it exists
+	guarded               bool // roles and policies apply to the caller, as they do not where a node requires no credentials
+	quota                 api.Quota
+	usage                 api.BucketUsage
+
+	dirs    sync.Map     // has the keys of the directories that have been looked up
+	newDirs atomic.Int64 // counts those that the import would make
 }
 
 // previewTarget is openTarget for a dry run.
@@ -35,9 +41,11 @@ func (im *importer) previewTarget(ctx context.Context) (api.Bucket, error) {
 	denied := object.IsKind(err, object.KindPermission)
 	switch {
 	case len(may.Buckets) > 0 && (err == nil || denied && !im.History):
+		who, err := im.to.WhoAmI(ctx)
 		im.exists = true
-		im.forecast = forecast{may.Buckets[0].Actions, *cmp.Or(b.Quota, new(api.Quota)), *cmp.Or(b.Usage, new(api.BucketUsage))}
-		return b, nil
+		im.forecast = forecast{BucketPermissions: may.Buckets[0], guarded: who.Required,
+			quota: *cmp.Or(b.Quota, new(api.Quota)), usage: *cmp.Or(b.Usage, new(api.BucketUsage))}
+		return b, err
 	case len(may.Buckets) > 0, !denied && !object.IsKind(err, object.KindBucketNotFound):
 		return b, err
 	case !slices.Contains(may.Actions, "create-bucket"):
@@ -63,23 +71,96 @@ func (im *importer) previewCreation(ctx context.Context) error {
 	return err
 }
 
-// previewWrite fails if the target would refuse every write.
-func (im *importer) previewWrite() error {
-	if im.exists && !slices.Contains(im.forecast.actions, "write") {
-		return permanent{fmt.Errorf("these credentials may not write to %s, or it is the read-only side of a mirror", im.target)}
+// previewPut is an ordinary write of a file or a directory for a dry run.
+func (im *importer) previewPut(ctx context.Context, key string) error {
+	if err := im.previewActions(ctx, key, "write"); err != nil {
+		return err
+	}
+	return im.previewDirs(ctx, key)
+}
+
+// previewVersion is putVersion for a dry run.
+func (im *importer) previewVersion(ctx context.Context, e api.HistoryEntry) error {
+	key, actions := string(e.Key), []string{"write"}
+	if e.Marker {
+		return im.previewActions(ctx, key, "delete")
+	}
+	if e.Node.Xattrs[object.XattrTags] != nil {
+		actions = append(actions, "tag")
+	}
+	if err := im.previewActions(ctx, key, actions...); err != nil || e.Noncurrent {
+		return err
+	}
+	return im.previewDirs(ctx, key)
+}
+
+// previewActions fails if the target would refuse one of some actions, as api.Permissions names them. It asks
+// for each key, because a policy may tell keys apart, and only an owner can read it.
+func (im *importer) previewActions(ctx context.Context, key string, actions ...string) error {
+	if im.forecast.ReadOnly {
+		return permanent{fmt.Errorf("%s is the read-only side of a mirror", im.target)}
+	}
+	if !im.forecast.guarded {
+		return nil
+	}
+	may, err := im.to.KeyPermissions(ctx, im.target, key)
+	if err != nil {
+		return err
+	}
+	for _, action := range actions {
+		if len(may.Buckets) == 0 || !slices.Contains(may.Buckets[0].Actions, action) {
+			return permanent{fmt.Errorf("these credentials may not %s it in %s: check their role and the bucket's policy", action, im.target)}
+		}
 	}
 	return nil
 }
 
+// previewDirs counts the directories that a key needs and the target lacks, since a quota counts them as files.
+func (im *importer) previewDirs(ctx context.Context, key string) error {
+	if im.forecast.quota.Files == 0 {
+		return nil
+	}
+	for i := range len(key) {
+		if key[i] != '/' {
+			continue
+		}
+		dir := key[:i+1]
+		if _, seen := im.forecast.dirs.LoadOrStore(dir, true); seen {
+			continue
+		}
+		lacks, err := im.lacksDir(ctx, dir)
+		if err != nil {
+			im.forecast.dirs.Delete(dir) // for the next attempt
+			return err
+		}
+		if lacks {
+			im.forecast.newDirs.Add(1)
+		}
+	}
+	return nil
+}
+
+// lacksDir reports whether the target is known to lack a directory. One that only holds other keys is no key itself.
+func (im *importer) lacksDir(ctx context.Context, dir string) (bool, error) {
+	if !im.exists {
+		return true, nil
+	}
+	page, err := im.to.List(ctx, im.target, api.ListOptions{Prefix: dir, Limit: 1})
+	if object.IsKind(err, object.KindPermission) { // a policy may deny this, and allow the write
+		return false, nil
+	}
+	return err == nil && len(page.Objects) == 0, err
+}
+
 // previewQuota fails if what the dry run has counted would not fit into the target.
 func (im *importer) previewQuota() error {
-	q, used, grown := im.forecast.quota, im.forecast.usage, im.result.growth
+	q, used, grown := im.forecast.quota, im.forecast.usage, im.result.growth.plus(growth{files: im.forecast.newDirs.Load()})
 	switch {
 	case !im.DryRun:
 	case q.Bytes > 0 && grown.bytes > 0 && used.Bytes+grown.bytes > q.Bytes:
 		return object.Errorf(object.KindQuota, "%s would have %s, and its quota allows %s", im.target, cli.Bytes(uint64(used.Bytes+grown.bytes)), cli.Bytes(uint64(q.Bytes)))
 	case q.Files > 0 && grown.files > 0 && used.Files+grown.files > q.Files:
-		return object.Errorf(object.KindQuota, "%s would have at least %d files, and its quota allows %d", im.target, used.Files+grown.files, q.Files)
+		return object.Errorf(object.KindQuota, "%s would have at least %d files and directories, and its quota allows %d", im.target, used.Files+grown.files, q.Files)
 	}
 	return nil
 }

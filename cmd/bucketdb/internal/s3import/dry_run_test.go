@@ -41,6 +41,81 @@ func (f *fakeStore) setQuota(q api.Quota) {
 	f.Check(err)
 }
 
+// deny makes the target with a policy that denies everyone an action on some keys.
+func (f *fakeStore) deny(action, keys, condition string) {
+	f.Helper()
+	f.makeTarget()
+	f.Check(f.Client.SetPolicy(f.Context(), f.bucket, fmt.Appendf(nil,
+		`{"Statement":{"Effect":"Deny","Principal":"*","Action":%q,"Resource":"arn:aws:s3:::%s/%s"%s}}`, action, f.bucket, keys, condition)))
+}
+
+// endsAlike requires the same result of a dry run and of the import after it.
+func (f *fakeStore) endsAlike(history, want bool) {
+	f.Helper()
+	for _, dry := range []bool{true, false} {
+		if complete, said := f.run(nil, func(o *Options) { o.DryRun, o.History = dry, history }); complete != want {
+			f.Errorf("history: %t, dry run: %t, complete: %t:\n%s", history, dry, complete, said)
+		}
+	}
+}
+
+func TestDryRunJudgesEachKey(t *testing.T) {
+	node := testnode.Guarded(t)
+	const withoutSSE = `,"Condition":{"Null":{"s3:x-amz-server-side-encryption":"true"}}`
+	files := func(n int64) func(*fakeStore) {
+		return func(f *fakeStore) { f.makeTarget(); f.setQuota(api.Quota{Files: n}) }
+	}
+	filesOfCreator := func(n int64) func(*fakeStore) {
+		return func(f *fakeStore) { f.Node = f.asUser("", api.Limits{QuotaFiles: &n}) }
+	}
+	for name, c := range map[string]struct {
+		prepare  func(f *fakeStore)
+		complete bool
+	}{
+		"no room for directories": {prepare: files(4)},
+		"room for directories":    {complete: true, prepare: files(5)},
+		"no room of a creator":    {prepare: filesOfCreator(4)},
+		"room of a creator":       {complete: true, prepare: filesOfCreator(5)},
+		"directory is here": {complete: true, prepare: func(f *fakeStore) {
+			files(6)(f)
+			f.Put(f.bucket, "d/own")
+		}},
+		"denied prefix":    {prepare: func(f *fakeStore) { f.deny("s3:PutObject", "d/*", "") }},
+		"other prefix":     {complete: true, prepare: func(f *fakeStore) { f.deny("s3:PutObject", "x/*", "") }},
+		"needs encryption": {prepare: func(f *fakeStore) { f.deny("s3:PutObject", "*", withoutSSE) }},
+	} {
+		for _, history := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " ", history), func(t *testing.T) {
+				f := newStore(t, node, "")
+				for _, key := range []string{"a", "d/f", "d/e/g"} {
+					f.put(key, "x")
+				}
+				c.prepare(f)
+				f.endsAlike(history, c.complete)
+			})
+		}
+	}
+}
+
+func TestDryRunOnAnOpenNodeIgnoresPolicies(t *testing.T) {
+	f := newStore(t, testnode.New(t), "")
+	f.deny("s3:PutObject", "*", "")
+	for _, history := range []bool{false, true} {
+		f.put(fmt.Sprint(history), "x")
+		f.endsAlike(history, true)
+	}
+}
+
+func TestDryRunJudgesDeletions(t *testing.T) {
+	f := newStore(t, testnode.Guarded(t), "")
+	f.put("stays", "x")
+	f.put("goes", "y")
+	f.deny("s3:DeleteObject", "goes", "")
+	f.endsAlike(true, true)
+	f.purge("y")
+	f.endsAlike(true, false)
+}
+
 func TestDryRunEndsAsTheImportDoes(t *testing.T) {
 	node := testnode.Guarded(t)
 	node.Check(node.Client.SetLimits(t.Context(), api.LimitsChange{User: api.AllUsers, Set: api.Limits{Public: new(false)}}))
@@ -87,11 +162,7 @@ func TestDryRunEndsAsTheImportDoes(t *testing.T) {
 			f := newStore(t, node, "")
 			f.put("key", "some content")
 			c.prepare(f)
-			for _, dry := range []bool{true, false} {
-				if complete, said := f.run(nil, func(o *Options) { o.DryRun, o.History = dry, !c.current }); complete != c.complete {
-					t.Errorf("dry run: %t, complete: %t:\n%s", dry, complete, said)
-				}
-			}
+			f.endsAlike(!c.current, c.complete)
 		})
 	}
 }

@@ -150,7 +150,7 @@ func (im *importer) add(ctx context.Context, p *pairing, i int, out *outcome) er
 
 func (im *importer) putVersion(ctx context.Context, in api.NewVersion, content io.Reader) error {
 	if im.DryRun {
-		return im.previewWrite()
+		return im.previewVersion(ctx, in.Entry)
 	}
 	_, err := im.to.PutVersion(ctx, im.target, in, content)
 	if in.Entry.Encrypted && object.IsKind(err, object.KindNotSupported) { // only an administrator learns that beforehand
@@ -265,8 +265,10 @@ func (im *importer) whyKept(p *pairing, e *api.HistoryEntry) string {
 // delete removes a copy, unless a write here has just taken its place, as it can under the null version ID.
 func (im *importer) delete(ctx context.Context, e *api.HistoryEntry) error {
 	switch {
+	case im.DryRun && e.ID != "":
+		return im.previewActions(ctx, string(e.Key), "delete-versions")
 	case im.DryRun:
-		return nil
+		return im.previewActions(ctx, string(e.Key), "delete")
 	case e.Marker:
 		return im.to.DeleteVersionIf(ctx, im.target, string(e.Key), e.ID, api.Conditions{IfNoneMatch: []string{"*"}})
 	case e.ID != "":

@@ -188,7 +188,7 @@ func (im *importer) open(ctx context.Context, v version, n int64) (got *s3.GetOb
 func (im *importer) store(ctx context.Context, v version, got *s3.GetObjectOutput, o api.PutOptions, cond api.Conditions) (err error) {
 	switch {
 	case im.DryRun:
-		return im.previewWrite()
+		return im.previewPut(ctx, v.key)
 	case v.size > im.PartSize:
 		err = im.parts(ctx, v, im.verified(v, got), got, o, cond)
 	case v.size == 0:

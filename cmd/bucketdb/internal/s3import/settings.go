@@ -78,7 +78,7 @@ func (im *importer) openSettings(ctx context.Context, theirs *sourceSettings) (*
 		return nil, err
 	}
 	s.readNote(xattrs)
-	if s.DryRun && s.exists && !s.isAdmin && !s.ours.Encryption && !slices.Contains(s.forecast.actions, "set-encryption") {
+	if s.DryRun && s.exists && !s.isAdmin && !s.ours.Encryption && !slices.Contains(s.forecast.Actions, "set-encryption") {
 		im.noKey = errors.New("the nodes have no encryption keys, or the bucket's policy denies turning encryption on")
 	}
 	if s.isAdmin {
