@@ -42,7 +42,7 @@ func (t *restoring) restoreAccess(saved, present map[string][]byte) {
 		want = whole
 	}
 	if !t.o.Public && !t.o.Private && (private != whole || t.published > 0) {
-		t.warn("what its policy or its ACLs granted to everyone is left out: to restore that too, repeat the command with --public")
+		t.warn("what its policy or its ACLs granted to everyone is left out: to restore that too, repeat the command with --public once the restore is finished")
 	}
 	if own != "" && own != private && own != want { // no run of this restore has written it
 		var complete bool

@@ -172,16 +172,17 @@ func (f *filesystem) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name
 }
 
 // refuseSetting returns EPERM for a change of the store's own attributes on a directory, which is or may
-// become a bucket. A tree that was copied from a mount that listed them still has its bucket's settings.
+// become a bucket, and of any S3 ACL. A tree that was copied from a mount that listed them still has its
+// bucket's settings, and the ACLs of objects that may have been closed since.
 func (f *filesystem) refuseSetting(r *request, ino object.InodeID, name string) error {
 	if !strings.HasPrefix(name, storeXattrs) {
 		return nil
 	}
 	n, _, err := f.client.GetAttr(r, ino)
-	if err != nil || n.Type != object.TypeDirectory {
+	if err != nil || n.Type != object.TypeDirectory && name != storeXattrs+"acl" {
 		return err
 	}
-	f.opts.Logger.Warn("a mount changes no setting of a bucket: use 'bucketdb bucket', and remove the attribute from the tree that is being copied", "attribute", name)
+	f.opts.Logger.Warn("a mount changes no bucket setting and no S3 ACL: use 'bucketdb bucket' or S3, and remove the attribute from the tree that is being copied", "attribute", name)
 	return syscall.EPERM
 }
 

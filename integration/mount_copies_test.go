@@ -38,7 +38,8 @@ func TestCopyingFilesChangesNoBucketSetting(t *testing.T) {
 		for _, target := range []string{"lasting", "lasting/dir"} {
 			wantErrno(t, "setting the attribute of "+target, unix.Setxattr(filepath.Join(dir, target), attribute, []byte("zstd"), 0), unix.EPERM)
 		}
-		wantErrno(t, "removing it", unix.Removexattr(filepath.Join(dir, "expiring"), attribute), unix.EPERM)
+		wantErrno(t, "setting an S3 ACL", unix.Setxattr(filepath.Join(dir, "lasting/file"), "trusted.bucketdb.acl", []byte("{}"), 0), unix.EPERM)
+		wantErrno(t, "removing the attribute", unix.Removexattr(filepath.Join(dir, "expiring"), attribute), unix.EPERM)
 		check(t, errorOf(unix.Getxattr(filepath.Join(dir, "expiring"), attribute, nil)))
 		sh(t, dir, "sync .")
 		wantSame(t, "the settings", settings(), before)

@@ -3083,7 +3083,7 @@ components:
         owner: {type: string}
         dry_run: {type: boolean, description: "change nothing, but list the changes"}
         no_undo: {type: boolean, description: take no snapshot of what is replaced}
-        public: {type: boolean, description: "also restore what objects' ACLs granted to everyone; otherwise the last line has `kept_private` if any is left out"}
+        public: {type: boolean, description: "also restore what objects' ACLs or tags opened to everyone; otherwise the last line has `kept_private` if any is left out"}
     BulkDeletion:
       type: object
       required: [items]

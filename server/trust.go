@@ -21,7 +21,18 @@ import (
 
 // guarded runs a handler if its request is trusted or authorized.
 func (s *Server) guarded(path string, t rest.Traffic, n rest.Need, h rest.Handler) rest.Handler {
-	authorized, unguarded, inBucket := s.authorized(path, t, n, h), s.unguarded(h), isInBucket(path, n)
+	withCredentials, unguarded, inBucket := s.authorized(path, t, n, h), s.unguarded(h), isInBucket(path, n)
+	keepFromOtherSites := func(c *gin.Context) {
+		if isUnmarkedBrowser(c.Request) && !(inBucket && s.isPublic(c, path, n)) {
+			c.Header("Cross-Origin-Resource-Policy", "same-origin")
+		}
+	}
+	authorized := func(c *gin.Context) error {
+		if _, _, hasPassword := c.Request.BasicAuth(); hasPassword {
+			keepFromOtherSites(c)
+		}
+		return withCredentials(c)
+	}
 	switch {
 	case s.opts.RequireAuth:
 		return func(c *gin.Context) error {
@@ -47,9 +58,7 @@ func (s *Server) guarded(path string, t rest.Traffic, n rest.Need, h rest.Handle
 		case stranger != nil:
 			return explainToAnotherUser(c.Request, authorized(c), stranger)
 		}
-		if isUnmarkedBrowser(c.Request) && !(inBucket && s.isPublic(c, path, n)) {
-			c.Header("Cross-Origin-Resource-Policy", "same-origin")
-		}
+		keepFromOtherSites(c)
 		return unguarded(c)
 	}
 }

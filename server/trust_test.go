@@ -176,6 +176,14 @@ func TestSavedPasswordDoesNotServeAnotherSite(t *testing.T) {
 		f.want(401, "GET", "/objects/assets/private", "", included...)
 		f.want(200, "GET", "/objects/assets/public", "", included...)
 		f.want(200, "GET", "/objects/assets/private", "", as(f.root), "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: navigate")
+
+		// A browser marks nothing for plain HTTP off loopback.
+		for key, want := range map[string][]string{"private": {"same-origin"}, "public": nil} {
+			got := f.want(200, "GET", "/objects/assets/"+key, "", as(f.root), "User-Agent: Mozilla/5.0").header["Cross-Origin-Resource-Policy"]
+			if !slices.Equal(got, want) {
+				t.Errorf("the %s object has the resource policy %q, want %q", key, got, want)
+			}
+		}
 	})
 }
 

@@ -250,7 +250,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	c.Flags().StringVar(&o.As, "as", "", "restore into this new `BUCKET`")
 	c.Flags().BoolVar(&o.KeepNew, "keep-new", false, "keep the files that the snapshot lacks")
 	c.Flags().BoolVarP(&o.DryRun, "dry-run", "n", false, "print the changes without making them")
-	c.Flags().BoolVar(&o.Public, "public", false, "make the objects public again that were so by their S3 ACLs")
+	c.Flags().BoolVar(&o.Public, "public", false, "make the objects public again that were so by their S3 ACLs or tags")
 	c.Flags().BoolVar(&o.NoUndo, "no-undo", false, "take no snapshot of what is replaced")
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
@@ -260,7 +260,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 func restoreSummary(last api.RestoreLine, bucket string, o api.RestoreOptions) string {
 	text := restoreText(last.RestoreProgress)
 	if last.KeptPrivate {
-		text = "Objects that were public by their ACLs stay private, unless you pass --public.\n" + text
+		text = "Objects that were public by their ACLs or tags stay private, unless you pass --public.\n" + text
 	}
 	if o.DryRun {
 		return text + " (dry run: nothing was changed)"
@@ -268,7 +268,7 @@ func restoreSummary(last api.RestoreLine, bucket string, o api.RestoreOptions) s
 	if u := last.Undo; u != nil {
 		text += fmt.Sprintf("\nThe snapshot %s has the previous state until %s.", cli.Quote(u.Name), u.Expires.Local().Format(time.DateTime))
 		if o.Path == "" {
-			text += fmt.Sprintf(" To undo:\n  bucketdb snapshot restore %s %s", bucket, cli.Quote(u.Name))
+			text += fmt.Sprintf(" Objects that were public in it need --public. To undo:\n  bucketdb snapshot restore %s %s", bucket, cli.Quote(u.Name))
 		}
 	} else if !o.NoUndo && o.As == "" && last.Restored+last.Deleted > 0 {
 		text += "\nNo snapshot of the previous state was taken, because the node runs an older release."

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestSnapshotRestorePublishesOnlyWhenAsked(t *testing.T) {
@@ -28,5 +30,39 @@ func TestSnapshotRestorePublishesOnlyWhenAsked(t *testing.T) {
 	s.ok("snapshot", "restore", "box", "monday", "--public")
 	if got := s.publicGrants("box"); got != "/closed /deleted /dir/ /edited" {
 		t.Errorf("--public publishes %s", got)
+	}
+}
+
+func TestSnapshotRestoreBringsBackNoTagThatPublishes(t *testing.T) {
+	s := newSession(t)
+	s.Put("box", "closed", "deleted", "private")
+	s.Check(s.Client.SetPolicy(t.Context(), "box", []byte(`{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Principal": "*",
+		"Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*", "Condition": {"StringEquals": {"s3:ExistingObjectTag/public": "yes"}}}}`)))
+	tag := func(key, tags string) {
+		s.Check(s.Client.SetXattr(t.Context(), s.inode("box", key), object.XattrTags, []byte(tags), false, false))
+	}
+	tags := func() (all []string) {
+		for _, key := range []string{"closed", "deleted", "private"} {
+			n, err := s.Client.Attributes(t.Context(), "box", key)
+			s.Check(err)
+			all = append(all, string(n.Xattrs[object.XattrTags]))
+		}
+		return all
+	}
+	tag("closed", "public=yes")
+	tag("deleted", "public=yes")
+	tag("private", "day=monday")
+	s.ok("snapshot", "create", "box", "monday")
+	tag("closed", "public=no")
+	tag("private", "day=tuesday")
+	s.ok("rm", "box/deleted")
+
+	wantOutput(t, s.ok("snapshot", "restore", "box", "monday"), "stay private")
+	if got, want := tags(), []string{"public=no", "", "day=monday"}; !slices.Equal(got, want) {
+		t.Errorf("the tags are %q, want %q", got, want)
+	}
+	s.ok("snapshot", "restore", "box", "monday", "--public")
+	if got, want := tags(), []string{"public=yes", "public=yes", "day=monday"}; !slices.Equal(got, want) {
+		t.Errorf("after --public, the tags are %q, want %q", got, want)
 	}
 }

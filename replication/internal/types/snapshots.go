@@ -86,9 +86,8 @@ type RestoreOptions struct {
 	DryRun bool
 	// NoUndo omits the undo snapshot, which a restore in place takes before its first change.
 	NoUndo bool
-	// Public restores what the objects' S3 ACLs grant to everyone. Otherwise an object gets only those
-	// of these grants that it has now, and OnKeptPrivate, if set, is called when it loses one. Calls may be
-	// concurrent.
+	// Public restores what the objects' S3 ACLs and tags open to everyone. Otherwise no object becomes more
+	// public than it is now, and OnKeptPrivate, if set, is called for each that would. Calls may be concurrent.
 	Public        bool
 	OnKeptPrivate func()
 	// Allow, if set, is called before a key is written or deleted. An error skips that key, which

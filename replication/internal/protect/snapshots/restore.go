@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -40,6 +41,7 @@ type restorer struct {
 	// target is the bucket to change. For a clone that is yet to be created it has no Root.
 	target    types.Bucket
 	cipher    *content.Cipher // for the target's new files, or nil
+	policy    *policy.Policy  // of the target, or nil; a clone has none
 	displaced *displaced      // or nil
 	paid      *plan           // what the quota was charged for, or nil
 
@@ -116,6 +118,13 @@ func (r *restorer) prepare(ctx context.Context) (err error) {
 	}
 	if r.target, err = r.Paths.Bucket(ctx, r.from.info.Bucket); err != nil {
 		return err
+	}
+	if r.o.As == "" {
+		root, err := r.Coord.GetAttr(ctx, r.target.Root)
+		if err != nil {
+			return err
+		}
+		r.policy = policy.Kept(root.Xattrs[policy.Attribute])
 	}
 	if !r.rollsBack {
 		if r.cipher, err = r.Encryption.ForObject(ctx, r.from.info.Bucket, nil); err != nil {

@@ -10,34 +10,62 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// unpublished returns src without the grants to everyone that its S3 ACL has, and that of the entry in its
-// place lacks; now may be nil. An object that was public by mistake, and has been closed or deleted for that
-// reason, must not become public again because its bucket is rolled back.
-func (r *restorer) unpublished(src, now *object.Inode) *object.Inode {
-	root := r.target.Root.String()
-	list := policy.KeptList(src.Xattrs[policy.ListAttribute], root)
-	if r.o.Public || r.rollsBack || !list.Public() {
+// unpublished returns src without what would make it more public than the entry that has its key; now may be
+// nil. An object that was public by mistake, and has been closed or deleted for that reason, must not become
+// public again because its bucket is rolled back.
+func (r *restorer) unpublished(key string, src, now *object.Inode) *object.Inode {
+	if r.o.Public || r.rollsBack {
 		return src
 	}
-	var present *policy.List
+	var present map[string][]byte
 	if now != nil {
-		present = policy.KeptList(now.Xattrs[policy.ListAttribute], root)
+		present = now.Xattrs
 	}
-	had := len(list.Grants)
+	private := src
+	if acl, changed := r.withoutNewPublicGrants(src.Xattrs[policy.ListAttribute], present[policy.ListAttribute]); changed {
+		private = withXattr(private, policy.ListAttribute, acl)
+	}
+	if r.isPublicWithTags(key, src.Xattrs[object.XattrTags]) && !r.isPublicWithTags(key, present[object.XattrTags]) {
+		private = withXattr(private, object.XattrTags, present[object.XattrTags])
+	}
+	if private != src && r.o.OnKeptPrivate != nil {
+		r.o.OnKeptPrivate()
+	}
+	return private
+}
+
+// isPublicWithTags reports whether the target's policy lets everyone read an object that has the given tags.
+func (r *restorer) isPublicWithTags(key string, tags []byte) bool {
+	get := policy.Request{Action: "s3:GetObject", Bucket: r.target.Name, Key: key, Tags: func() ([]byte, error) { return tags, nil }}
+	return r.policy.Decide(&get) == policy.Allowed
+}
+
+// withoutNewPublicGrants returns a stored S3 ACL without the grants to everyone that the present one lacks.
+func (r *restorer) withoutNewPublicGrants(acl, presentACL []byte) (_ []byte, changed bool) {
+	root := r.target.Root.String()
+	list := policy.KeptList(acl, root)
+	if !list.Public() {
+		return acl, false
+	}
+	present, had := policy.KeptList(presentACL, root), len(list.Grants)
 	list.Grants = slices.DeleteFunc(list.Grants, func(g policy.Grant) bool {
 		return bucketsettings.IsPublicGrant(g) && (present == nil || !slices.Contains(present.Grants, g))
 	})
-	if len(list.Grants) == had {
-		return src
+	if len(list.Grants) == 0 {
+		return nil, true
 	}
-	if r.o.OnKeptPrivate != nil {
-		r.o.OnKeptPrivate()
+	acl, _ = json.Marshal(list) // it has only strings
+	return acl, len(list.Grants) < had
+}
+
+// withXattr returns a copy of n with the attribute, or without it if value is nil.
+func withXattr(n *object.Inode, name string, value []byte) *object.Inode {
+	changed := *n
+	changed.Xattrs = map[string][]byte{}
+	maps.Copy(changed.Xattrs, n.Xattrs)
+	changed.Xattrs[name] = value
+	if value == nil {
+		delete(changed.Xattrs, name)
 	}
-	private := *src
-	private.Xattrs = maps.Clone(src.Xattrs)
-	delete(private.Xattrs, policy.ListAttribute)
-	if len(list.Grants) > 0 {
-		private.Xattrs[policy.ListAttribute], _ = json.Marshal(list) // it has only strings
-	}
-	return &private
+	return &changed
 }

@@ -31,7 +31,7 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 	if key == "" {
 		want.Meta, want.Xattrs = now.Meta, namespace.WithSettingsOf(src.Xattrs, now.Xattrs)
 	} else {
-		want = *r.unpublished(src, now)
+		want = *r.unpublished(key, src, now)
 	}
 	changed = !sameAttributes(&want, now)
 	if !changed && want.Mtime == now.Mtime {

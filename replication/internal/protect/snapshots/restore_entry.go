@@ -75,7 +75,7 @@ func isOvertaken(err error) bool {
 
 // createDir restores a directory that the target lacks.
 func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.Inode) error {
-	node, made := newLike(r.unpublished(r.edited(src), nil), r.Cluster.Now()), object.InodeID(0)
+	node, made := newLike(r.unpublished(at.Key, r.edited(src), nil), r.Cluster.Now()), object.InodeID(0)
 	node.Parent, node.ETagValue = at.Parent, ""
 	_, err := r.admit(ctx, at.Key, nil, false)
 	if err == nil && r.plan != nil {
@@ -96,7 +96,7 @@ func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.In
 
 // restoreFile returns the inode that has the snapshot's file under the key, or 0 if none does.
 func (r *pass) restoreFile(ctx context.Context, at *paths.Location, p pair) (id object.InodeID, err error) {
-	src := r.unpublished(r.edited(p.a.Attr), attrOf(p.b))
+	src := r.unpublished(at.Key, r.edited(p.a.Attr), attrOf(p.b))
 	if r.keeps(src, p.b) {
 		if sameFile(src, p.b.Attr) {
 			id = p.b.Inode
