@@ -3,6 +3,7 @@ package bucketdb
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -104,6 +105,8 @@ type ClusterConfig struct {
 	// with an HTTPAddr records there, and beside SecretFile, that it belongs to a cluster. If it later
 	// finds its store empty and has no Join, Open fails instead of founding a second cluster.
 	SettingsDir string
+	// StateDir takes that record if neither place can, once the cluster has other nodes. Open creates it.
+	StateDir string
 	// Closed gives a new cluster a secret even on loopback. Set it if the nodes require credentials
 	// from clients.
 	Closed bool
@@ -250,6 +253,16 @@ func (c *ClusterConfig) memberFiles(id string) (paths []string) {
 	return paths
 }
 
+// stateFile returns the path in StateDir, or "". All nodes of a user share that directory, so the name depends
+// on the metadata path.
+func (c *Config) stateFile(id string) string {
+	store, err := filepath.Abs(c.MetadataPath)
+	if c.Cluster.StateDir == "" || c.Cluster.HTTPAddr == "" || err != nil {
+		return ""
+	}
+	return filepath.Join(c.Cluster.StateDir, fmt.Sprintf("%s-%08x.member", id, crc32.ChecksumIEEE([]byte(store))))
+}
+
 func invalid(field string, got any, want string, args ...any) error {
 	return object.Errorf(object.KindInvalid, "%s is %v; it must be %s", field, got, fmt.Sprintf(want, args...))
 }
@@ -270,6 +283,7 @@ func (c *Config) node() replication.Config {
 		Advertise:         c.Cluster.Advertise,
 		Join:              c.Cluster.Join,
 		MemberFiles:       c.Cluster.memberFiles(id),
+		StateFile:         c.stateFile(id),
 		Waiting:           c.Cluster.Waiting,
 		Secret:            c.Cluster.Secret,
 		SecretFile:        c.Cluster.SecretFile,

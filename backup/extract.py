@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Gives back a bucket of this backup as files, without BucketDB.
 
-usage: extract.py [--key FILE] [--versions] BUCKET TARGET [SNAPSHOT]
+usage: extract.py [--key FILE] [--versions] [--allow-suid] [--allow-dev] BUCKET TARGET [SNAPSHOT]
 
 TARGET is a directory to be made. SNAPSHOT is a name in snapshots/BUCKET without
 its ending; the one with the newest state is taken where none is given. Only root
@@ -9,6 +9,8 @@ gives back owners and devices.
 
 --key FILE  decrypts an encrypted backup. That needs the program age, 1.3 or later.
 --versions  also extracts each noncurrent version, as NAME@VERSION-ID.
+--allow-suid  keeps setuid and setgid bits and capabilities of files, and
+--allow-dev   creates devices. Any writer of the bucket could have stored those.
 """
 import argparse, base64, calendar, hashlib, hmac, io, json, os, subprocess, sys, time
 
@@ -133,6 +135,8 @@ def make(path, node, pieces):
         content(path, node["size"], pieces)
     elif kind == "symlink":
         os.symlink(name(node["target"]), path)
+    elif kind in ("char", "block") and not args.allow_dev:
+        raise ValueError("it is a device, which needs --allow-dev")
     else:
         types = {"fifo": 0o010000, "socket": 0o140000, "char": 0o020000, "block": 0o060000}
         os.mknod(path, types[kind] | 0o600, node.get("rdev", 0))
@@ -141,11 +145,18 @@ def make(path, node, pieces):
 def dress(path, node):
     if os.geteuid() == 0:
         os.chown(path, node["uid"], node["gid"], follow_symlinks=False)
+    mode = node["mode"]
+    if node["type"] == "file" and mode & 0o6000 and not args.allow_suid:
+        mode &= ~0o6000
+        complain(path, "its setuid and setgid bits need --allow-suid")
     if node["type"] != "symlink":
-        os.chmod(path, node["mode"])
+        os.chmod(path, mode)
     for x in node.get("xattrs", []):
         if name(x["name"]).startswith(b"trusted.bucketdb."):
             continue  # what S3 knows of an object
+        if name(x["name"]) == b"security.capability" and not args.allow_suid:
+            complain(path, "its capabilities need --allow-suid")
+            continue
         try:
             os.setxattr(path, name(x["name"]), base64.b64decode(x["value"]), follow_symlinks=False)
         except OSError as e:
@@ -203,7 +214,8 @@ def main(bucket, target, snapshot):
 
 parser = argparse.ArgumentParser(usage=argparse.SUPPRESS, description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
 parser.add_argument("--key", help=argparse.SUPPRESS)
-parser.add_argument("--versions", action="store_true", help=argparse.SUPPRESS)
+for flag in "--versions", "--allow-suid", "--allow-dev":
+    parser.add_argument(flag, action="store_true", help=argparse.SUPPRESS)
 for positional, count in ("bucket", None), ("target", None), ("snapshot", "?"):
     parser.add_argument(positional, nargs=count, help=argparse.SUPPRESS)
 if len(sys.argv) == 1:

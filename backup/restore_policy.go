@@ -2,20 +2,10 @@ package backup
 
 import (
 	"context"
-	"regexp"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-)
-
-const jsonString = `"(?:[^"\\]|\\.)*"`
-
-// resourceLists finds the resources of a statement, and bucketOfARN the bucket in one of them.
-var (
-	jsonStrings   = regexp.MustCompile(jsonString)
-	resourceLists = regexp.MustCompile(`"(?:Not)?Resource"\s*:\s*(?:` + jsonString + `|\[(?:[\s,]|` + jsonString + `)*\])`)
-	bucketOfARN   = regexp.MustCompile(`^"arn:aws:s3:::[^/\\"]+`)
 )
 
 // checkPrivate refuses an existing bucket that would show the restored files to everyone.
@@ -63,21 +53,14 @@ func (t *restoring) restoreAccess(saved, present map[string][]byte) {
 	}
 }
 
-// renamePolicy makes the policy among a root's attributes name the restored bucket, so that
-// PutBucketPolicy accepts it. That changes nobody's access, because a node ignores the bucket's name
-// in a stored policy.
+// renamePolicy makes the policy among a root's attributes name the restored bucket.
 func (t *restoring) renamePolicy(xattrs map[string][]byte) {
 	if xattrs[policy.Attribute] == nil || t.bucket == string(t.head.Bucket.Name) {
 		return
 	}
-	renamed := resourceLists.ReplaceAllFunc(xattrs[policy.Attribute], func(list []byte) []byte {
-		return jsonStrings.ReplaceAllFunc(list, func(arn []byte) []byte {
-			return bucketOfARN.ReplaceAllLiteral(arn, []byte(`"arn:aws:s3:::`+t.bucket))
-		})
-	})
-	if _, err := policy.Parse(renamed, t.bucket); err != nil { // a node would deny everything
+	renamed, err := bucketsettings.RenamePolicy(xattrs[policy.Attribute], t.bucket)
+	if err != nil {
 		t.warn("its policy applies, but keeps the old bucket's name in its resources: %v", err)
-		return
 	}
 	xattrs[policy.Attribute] = renamed
 }

@@ -121,7 +121,7 @@ func TestBackupUnderLoad(t *testing.T) {
 
 	// Without BucketDB. (Other filesystems take smaller attributes.)
 	files := filepath.Join(t.TempDir(), "files")
-	sh(t, dir, `python3 extract.py box "$1" || true`, files)
+	sh(t, dir, `python3 extract.py --allow-suid --allow-dev box "$1" || true`, files)
 	if diff := differences(t, m.Dir+"/tree", files+"/tree", "--exclude", "/with*"); diff != "" {
 		t.Errorf("extract.py:\n%s", diff)
 	}

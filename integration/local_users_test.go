@@ -62,6 +62,15 @@ func TestMemberFoundsNoClusterOnEmptyDirectories(t *testing.T) {
 	}
 }
 
+func TestFirstNodeWithoutSettingsFoundsNoSecondCluster(t *testing.T) {
+	t.Setenv("XDG_STATE_HOME", filepath.Join(t.TempDir(), "not", "yet"))
+	first := newCluster(t, harness.ClusterOptions{Nodes: 2}).Nodes[0]
+	check(t, first.Stop())
+	first.Join = nil
+	sh(t, first.Dir, "mkdir unmounted; mv metadata chunks unmounted")
+	wantWords(t, refused(t, first.Command().Args[2:]...), "node n1 belongs to a cluster", "not/yet/bucketdb/n1-")
+}
+
 // In a mount namespace of the test's own, /dev/fuse is for everybody, as on most machines.
 func TestRunGivesANormalUserAWritableMount(t *testing.T) {
 	need.Root(t)

@@ -56,6 +56,9 @@ func (n *Node) adopt(s *control.State) {
 	}
 	n.background.LogFailure("raising the directory format", n.dir.AdoptFormat(s))
 	n.background.LogFailure("recording the number of partitions", n.dir.AdoptPartitions(s))
+	if err := n.dir.AdoptPeers(s); err != nil {
+		n.log.Warn("this node would create a second cluster if it lost its directories: give it --join from now on", "error", err)
+	}
 	if n.dir.Allows(formats.Packs) {
 		n.chunks.EnablePacks()
 	}

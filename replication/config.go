@@ -57,6 +57,8 @@ type Config struct {
 	// MemberFiles are paths outside the node's directories, which it creates once it is in a cluster.
 	// While one of them exists, a new store founds no cluster.
 	MemberFiles []string
+	// StateFile takes their place if none can be written, but only once the cluster has other nodes.
+	StateFile string
 	// Secret is the cluster's secret; during a rotation one per line, the current one first.
 	// SecretFile is a file with the same text, which the node watches. Without either, the node
 	// uses the stored secret or creates one.
@@ -183,7 +185,7 @@ func (c Config) dir() *datadir.Dir {
 	c.defaultEnvironment()
 	return &datadir.Dir{
 		FS: c.FS, Log: c.Logger, MetadataPath: c.MetadataPath, StoragePaths: c.StoragePaths,
-		NodeID: c.NodeID, Partitions: c.Partitions, Join: c.Join, MemberFiles: c.MemberFiles, Protocol: c.versions[1],
+		NodeID: c.NodeID, Partitions: c.Partitions, Join: c.Join, MemberFiles: c.MemberFiles, StateFile: c.StateFile, Protocol: c.versions[1],
 		MemTable: c.Env.MemTable, WALSegment: c.Env.WALSegment,
 	}
 }

@@ -111,9 +111,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.openCluster(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.dir.RecordMembership(); err != nil && len(cfg.Join) == 0 {
-		n.log.Warn("this node would create a second cluster if it lost its directories: give it --join from now on", "error", err)
-	}
+	n.dir.RecordMembership()
 	n.startClock()
 	controlIndex, err := n.initControl(ctx)
 	if err != nil {

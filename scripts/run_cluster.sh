@@ -12,6 +12,7 @@ read -ra s3 <<<"${BUCKETDB_RUN_S3-127.0.0.1:9000 127.0.0.1:9001 127.0.0.1:9002}"
 [ -x "$bin" ] || { echo "run_cluster.sh: $bin is not there: run 'make build' first" >&2; exit 1; }
 . scripts/ports.sh
 need_free 'BUCKETDB_RUN_APIS="127.0.0.1:9180 127.0.0.1:9181 127.0.0.1:9182", and BUCKETDB_RUN_PEERS and BUCKETDB_RUN_S3 likewise' "${api[@]}" "${peer[@]}" "${s3[@]}"
+export XDG_STATE_HOME=$(realpath -m "$data") # removing the data then removes all traces of the cluster
 mkdir -p "$data" && [ -w "$data" ] || { echo "run_cluster.sh: you may not write to $data: choose another directory with BUCKETDB_RUN_DATA" >&2; exit 1; }
 
 pids=()
@@ -40,12 +41,15 @@ ready() {
   done
 }
 
-fresh=; [ -e "$data/n2" ] || fresh=1
+fresh=; [ -e "$data/n2" ] || [ -e "$data/n3" ] || fresh=1
 if [ -n "$fresh" ]; then
   start 0 -bootstrap=true
   ready 0 # it is alone, and may make a secret
 else
-  start 0 -join "${peer[1]},${peer[2]}" # without its directory, it must not start a second cluster
+  for node in n1 n2 n3; do
+    [ -e "$data/$node" ] || { echo "run_cluster.sh: $data/$node is missing: put it back, or remove $data to start a new, empty cluster" >&2; exit 1; }
+  done
+  start 0 -join "${peer[1]},${peer[2]}" # with an empty directory, it must not start a second cluster
 fi
 secret=()
 [ -e "$data/n1/metadata/cluster.secret" ] && secret=(-cluster-secret-file "$data/n1/metadata/cluster.secret")

@@ -31,6 +31,7 @@ if ! { [ "$(df -Pk "$tmpfs" | awk 'NR == 2 { print $4 }')" -ge $((4 << 20)) ] &&
 fi
 trap 'rm -rf "$scratch"' EXIT
 export BUCKETDB_TEST_TMPFS=$scratch
+export XDG_STATE_HOME=$scratch/state # the first node of each cluster leaves a file there
 
 flags=() test_flags=() timeout=30m
 if [ "$tier" = quick ] && [ "${BUCKETDB_REQUIRE_ALL:-}" != 1 ]; then

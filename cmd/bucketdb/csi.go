@@ -26,7 +26,7 @@ func (a *app) csiCommand() *cobra.Command {
 	d.Unmount = func(ctx context.Context, dir string) error {
 		err := flushAndUnmount(ctx, dir, false, 0)
 		if errors.Is(err, errMountDied) { // the pod has seen its errors, and the kubelet could only repeat the call
-			d.Logger.Warn("removed a dead mount", "error", err)
+			d.Logger.Warn("removed a dead mount, whose unsent data may be lost", "error", err)
 			return nil
 		}
 		return err

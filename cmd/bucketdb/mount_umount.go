@@ -32,7 +32,8 @@ func (a *app) umountCommand() *cobra.Command {
 		Short:   "Unmount",
 		Long: `Wait until everything that was written through the mount on DIR is stored, then unmount.
 If something cannot be stored, fail and leave it mounted; --lazy unmounts in any case.
-A mount that has died, or failed after a crash, is unmounted, and the exit code 1 reports its loss.`,
+A mount that has died, or failed after a crash, is unmounted, and the exit code 1 reports its loss.
+--force asks the mount nothing, and so reports no loss.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {

@@ -109,6 +109,7 @@ SIGHUP reloads the certificate and the root credentials.
 			if err != nil {
 				return err
 			}
+			cfg.Cluster.StateDir = stateDir(a.env)
 			limitMemory(a.env, cfg)
 			defer startTraces(a.env, logger, "bucketdb", s.id)()
 			s.out = a.io.out
@@ -199,6 +200,17 @@ func (s *serverFlags) config(flags *pflag.FlagSet, logger *slog.Logger) (*bucket
 		return nil, cli.Usage(withOrigin(err, flags))
 	}
 	return cfg, nil
+}
+
+// stateDir returns the user's directory for what BucketDB keeps outside a store, or "" without a home.
+func stateDir(env lookupEnv) string {
+	if dir, _ := env("XDG_STATE_HOME"); filepath.IsAbs(dir) {
+		return filepath.Join(dir, "bucketdb")
+	}
+	if home, _ := env("HOME"); filepath.IsAbs(home) {
+		return filepath.Join(home, ".local", "state", "bucketdb")
+	}
+	return ""
 }
 
 // configFlags has the flags of the fields with which the errors of bucketdb.Config.Validate begin.

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -64,5 +66,40 @@ func TestSnapshotRestoreBringsBackNoTagThatPublishes(t *testing.T) {
 	s.ok("snapshot", "restore", "box", "monday", "--public")
 	if got, want := tags(), []string{"public=yes", "public=yes", "day=monday"}; !slices.Equal(got, want) {
 		t.Errorf("after --public, the tags are %q, want %q", got, want)
+	}
+}
+
+func TestCloneKeepsTheRestrictionsOfItsBucket(t *testing.T) {
+	s := session{testnode.Guarded(t)}
+	s.ok("mb", "box")
+	s.Put("box", "secret")
+	s.Check(s.Client.SetPolicy(t.Context(), "box", []byte(`{"Version": "2012-10-17", "Statement": [
+		{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"},
+		{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::box/*"}]}`)))
+	const block = "<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>"
+	s.Check(s.Client.SetXattr(t.Context(), s.inode("box", ""), policy.BlockAttribute, []byte(block), false, false))
+	s.ok("snapshot", "create", "box", "monday")
+
+	s.ok("snapshot", "restore", "box", "monday", "--as", "clone")
+	root, err := s.Client.Resolve(t.Context(), "clone", "")
+	s.Check(err)
+	if rules, err := policy.Parse(root.Xattrs[policy.Attribute], "clone"); err != nil || !rules.Denies() || rules.AllowsEveryone() {
+		t.Errorf("the clone has the policy %s: %v", root.Xattrs[policy.Attribute], err)
+	}
+	if got := string(root.Xattrs[policy.BlockAttribute]); got != block {
+		t.Errorf("the clone has the public access block %q", got)
+	}
+	wantOutput(t, s.ok("cat", "clone/secret"), "secret")
+}
+
+func TestExtractorMakesNoSetuidProgramUnasked(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Put("box", "tool")
+	_, err := s.Client.SetAttr(t.Context(), s.inode("box", "tool"), api.SetAttr{Mode: new(uint32(0o4755))})
+	s.Check(err)
+	s.ok("backup", "create", dir, "box")
+	got := s.Shell(dir, `python3 extract.py box plain 2>&1 || echo failed; python3 extract.py --allow-suid box whole; stat -c '%n %a' plain/tool whole/tool`)
+	for _, want := range []string{"--allow-suid", "failed", "plain/tool 755", "whole/tool 4755"} {
+		wantOutput(t, got, want)
 	}
 }

@@ -105,10 +105,9 @@ func (s *Service) permitRestore(c *gin.Context, from *replication.SnapshotTree, 
 		if err := s.Guard.Permit(c, auth.Own, get); err != nil {
 			return err
 		}
-		if in.DryRun { // the caller would own the clone, but has no role in it yet
-			change.HTTP, change.REST = c.Request, true
-			return rest.Caller(c).CheckLimits(change)
-		}
+		// The caller creates the clone. The Deny statements that it inherits are for later writes.
+		change.HTTP, change.REST = c.Request, true
+		return rest.Caller(c).CheckLimits(change)
 	}
 	return s.Guard.Permit(c, auth.Own, change)
 }

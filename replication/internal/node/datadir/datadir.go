@@ -41,6 +41,7 @@ type Dir struct {
 	Partitions   int      // of a new store
 	Join         []string // as in replication.Config
 	MemberFiles  []string // likewise
+	StateFile    string   // likewise
 	// Protocol is the newest that the node speaks. A cluster that it founds starts with it.
 	Protocol uint64
 	// MemTable and WALSegment are sizes in bytes; 0 is the default.
@@ -52,8 +53,9 @@ type Dir struct {
 	// Identity is the identity stored in the metadata path. Claim sets it.
 	Identity Identity
 	// Unused means that the store has never been in a cluster, and so has no chunks. Claim sets it.
-	Unused  bool
-	adopted int // the highest format that AdoptFormat has stored
+	Unused   bool
+	hasPeers bool // AdoptPeers has seen another node
+	adopted  int  // the highest format that AdoptFormat has stored
 	// partitions is Identity.Partitions as it is stored now.
 	partitions atomic.Int64
 	sealedFor  atomic.Uint64

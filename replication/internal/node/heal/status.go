@@ -41,7 +41,8 @@ func (o obstacle) advice(alone bool) string {
 	const rescue = "copy the data out of a mount with rsync, and restore what that cannot read from a backup"
 	switch {
 	case o.kind == noHealthyReplica && alone:
-		return "no other node has a copy, so the node discards nothing, refuses changes and serves what it can verify: " + rescue
+		return "no other node has a copy, so the node discards nothing, refuses changes and serves what it can verify: " +
+			"keep it running, because it may not start again, and " + rescue
 	case o.kind == noHealthyReplica:
 		return fmt.Sprintf("no healthy replica of partition %d responds, so the node discards nothing: "+
 			"start the nodes that are down; if there are none, %s; if the partition has no leader either, "+

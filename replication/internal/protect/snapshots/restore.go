@@ -30,10 +30,11 @@ func (svc *Service) Restore(ctx context.Context, bucket, name string, o types.Re
 // restorer is the state of one Restore across its passes.
 type restorer struct {
 	*Service
-	from *Tree
-	o    types.RestoreOptions
-	src  *object.Inode // the snapshot's root
-	keys []string      // of the path, in order
+	from     *Tree
+	o        types.RestoreOptions
+	src      *object.Inode     // the snapshot's root
+	keys     []string          // of the path, in order
+	settings map[string][]byte // the attributes that the root of the snapshot's bucket has now
 	// rollsBack marks a mirror's restore, which no quota refuses, and which stores no data.
 	rollsBack bool
 	compared  *Comparison // of the snapshot with the target
@@ -41,7 +42,7 @@ type restorer struct {
 	// target is the bucket to change. For a clone that is yet to be created it has no Root.
 	target    types.Bucket
 	cipher    *content.Cipher // for the target's new files, or nil
-	policy    *policy.Policy  // of the target, or nil; a clone has none
+	policy    *policy.Policy  // of the target, or nil; that of a clone allows nothing
 	displaced *displaced      // or nil
 	paid      *plan           // what the quota was charged for, or nil
 
@@ -119,12 +120,9 @@ func (r *restorer) prepare(ctx context.Context) (err error) {
 	if r.target, err = r.Paths.Bucket(ctx, r.from.info.Bucket); err != nil {
 		return err
 	}
+	r.settings = r.target.Xattrs
 	if r.o.As == "" {
-		root, err := r.Coord.GetAttr(ctx, r.target.Root)
-		if err != nil {
-			return err
-		}
-		r.policy = policy.Kept(root.Xattrs[policy.Attribute])
+		r.policy = policy.Kept(r.settings[policy.Attribute])
 	}
 	if !r.rollsBack {
 		if r.cipher, err = r.Encryption.ForObject(ctx, r.from.info.Bucket, nil); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -115,11 +116,13 @@ func (r *restorer) findClone(ctx context.Context) error {
 	return err
 }
 
-// openClone creates the clone if necessary, and gives it the encryption of its source.
+// openClone creates the clone if necessary, and gives it the encryption and the restrictions of its source.
 func (r *restorer) openClone(ctx context.Context) error {
 	if r.target.Root == 0 {
 		want := r.edited(r.src)
-		xattrs := namespace.WithSettingsOf(want.Xattrs, map[string][]byte{attrCloning: r.cloneMarker()})
+		settings := bucketsettings.Restrictions(r.settings, r.o.As)
+		settings[attrCloning] = r.cloneMarker()
+		xattrs := namespace.WithSettingsOf(want.Xattrs, settings)
 		root, err := r.Buckets.CreateRoot(ctx, txn.Mutation{}, r.o.As,
 			types.BucketOptions{Owner: r.o.Owner, Scheme: r.target.Scheme, HasScheme: true, Compression: r.target.Compression, Allowance: r.o.Allowance},
 			types.NewNode{Mode: want.Mode, UID: want.UID, GID: want.GID, Xattrs: xattrs})
