@@ -71,16 +71,19 @@ func TestSnapshotRestoreBringsBackNoTagThatPublishes(t *testing.T) {
 
 func TestCloneKeepsTheRestrictionsOfItsBucket(t *testing.T) {
 	s := session{testnode.Guarded(t)}
-	s.ok("mb", "box")
+	_, err := s.Client.CreateBucket(t.Context(), "box", "")
+	s.Check(err)
 	s.Put("box", "secret")
 	s.Check(s.Client.SetPolicy(t.Context(), "box", []byte(`{"Version": "2012-10-17", "Statement": [
 		{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"},
 		{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::box/*"}]}`)))
 	const block = "<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls></PublicAccessBlockConfiguration>"
 	s.Check(s.Client.SetXattr(t.Context(), s.inode("box", ""), policy.BlockAttribute, []byte(block), false, false))
-	s.ok("snapshot", "create", "box", "monday")
+	_, err = s.Client.CreateSnapshot(t.Context(), "box", "monday")
+	s.Check(err)
 
-	s.ok("snapshot", "restore", "box", "monday", "--as", "clone")
+	_, err = s.Client.RunRestore(t.Context(), "box", "monday", api.RestoreOptions{As: "clone"}, nil)
+	s.Check(err)
 	root, err := s.Client.Resolve(t.Context(), "clone", "")
 	s.Check(err)
 	if rules, err := policy.Parse(root.Xattrs[policy.Attribute], "clone"); err != nil || !rules.Denies() || rules.AllowsEveryone() {
@@ -89,7 +92,7 @@ func TestCloneKeepsTheRestrictionsOfItsBucket(t *testing.T) {
 	if got := string(root.Xattrs[policy.BlockAttribute]); got != block {
 		t.Errorf("the clone has the public access block %q", got)
 	}
-	wantOutput(t, s.ok("cat", "clone/secret"), "secret")
+	wantOutput(t, s.Keys("clone"), "secret")
 }
 
 func TestExtractorMakesNoSetuidProgramUnasked(t *testing.T) {

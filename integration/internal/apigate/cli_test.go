@@ -169,7 +169,7 @@ func (p *prober) flagProbes(c command, f flag) []probe {
 		"int": {"-2147483649"}, "int32": {"-2147483648"}, "int64": {"-2147483649"},
 		"duration": {"1m30s"}, "SIZE": {"4096", "4MiB"}, "OPTIONS": {"ro"},
 		"DURATION": {"1m30s", "7d"}, "PATTERN": {"*.tmp"}, "N": {"0", "2147483648"},
-		"LIMIT": {"unlimited", "inherit"}, "LIMITS": {"buckets=5,quota=10G,public=no"},
+		"PERIOD": {"30d"}, "LIMIT": {"unlimited", "inherit"}, "LIMITS": {"buckets=5,quota=10G,public=no"},
 	}[f.Type]
 	if !ok {
 		p.t.Fatalf("no sample value for --%s of type %s", f.Name, f.Type)
