@@ -64,9 +64,12 @@ func TestMemberFoundsNoClusterOnEmptyDirectories(t *testing.T) {
 
 func TestFirstNodeWithoutSettingsFoundsNoSecondCluster(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", filepath.Join(t.TempDir(), "not", "yet"))
-	first := newCluster(t, harness.ClusterOptions{Nodes: 2}).Nodes[0]
+	first, second, peers := newNode(t), newNode(t), addresses(t, 2)
+	first.Peer = peers[0]
+	second.ID, second.Peer, second.Join = "n2", peers[1], peers[:1]
+	check(t, first.Start(t.Context()))
+	check(t, second.Start(t.Context()))
 	check(t, first.Stop())
-	first.Join = nil
 	sh(t, first.Dir, "mkdir unmounted; mv metadata chunks unmounted")
 	wantWords(t, refused(t, first.Command().Args[2:]...), "node n1 belongs to a cluster", "not/yet/bucketdb/n1-")
 }

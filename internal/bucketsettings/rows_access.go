@@ -21,7 +21,7 @@ const admitsEveryone = "admits everyone"
 
 var publicAccessBlock = &row[*Block]{
 	Facts: Facts{Name: "public_access_block", Title: "public access block", Attribute: policy.BlockAttribute, Effects: Restricts,
-		Takeover: TakeTheirs, Restore: WithRoot},
+		Takeover: TakeTheirs, Restore: WithRoot, Cloned: true},
 	field: func(b *Bucket) **Block { return &b.PublicAccessBlock },
 	keep:  keepBlock,
 	narrow: func(old, wanted *Block) *Block {

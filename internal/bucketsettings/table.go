@@ -110,7 +110,7 @@ type Facts struct {
 	// These say what a copy of the bucket does with it. A mirror of one bucket carries no setting.
 	Takeover Takeover
 	Restore  Stage
-	Cloned   bool // a clone of a snapshot begins with it
+	Cloned   bool // a clone of a snapshot begins with it; of a policy it gets only the Restrictions
 }
 
 // Effects is a set of things that a setting, or a change of it, can do.

@@ -36,7 +36,8 @@ func TestCopiesHaveTheSettingsThatTheTableSays(t *testing.T) {
 					continue
 				}
 				tried = true
-				for kind, carried := range map[string]bool{"-restored": about.Restore != bucketsettings.Never, "-cloned": about.Cloned} {
+				onlyDenies := about.Name == "policy" && bucketsettings.WithoutAllows(source.Policy) == source.Policy
+				for kind, carried := range map[string]bool{"-restored": about.Restore != bucketsettings.Never, "-cloned": about.Cloned || onlyDenies} {
 					d := s.Compare(buckets[name+kind], source)
 					if renamed := strings.ReplaceAll(d.New, ":::"+name, ":::"+name+kind); (d.Old == renamed) != carried { // a policy names its bucket
 						t.Errorf("%s of %s%s is %q, and that of its source %q", about.Name, name, kind, d.Old, d.New)

@@ -32,13 +32,19 @@ func (d *Dir) RecordMembership() {
 // AdoptPeers creates d.StateFile when the cluster first has other nodes. It fails if the node could then
 // found a second cluster all the same. Calls must not overlap.
 func (d *Dir) AdoptPeers(s *control.State) error {
-	if d.hasPeers || len(s.Nodes) < 2 || len(d.Join) > 0 || d.StateFile == "" {
+	if d.hasPeers || len(s.Nodes) < 2 || len(d.Join) > 0 {
 		return nil
 	}
 	d.hasPeers = true
 	d.RecordMembership()
 	if d.findMemberFile() != "" {
 		return nil
+	}
+	if d.StateFile == "" {
+		if len(d.MemberFiles) == 0 { // the program has asked for no record
+			return nil
+		}
+		return fmt.Errorf("it cannot write %s", d.MemberFiles[0])
 	}
 	if err := makeDir(d.FS, filepath.Dir(d.StateFile)); err != nil {
 		return err

@@ -25,19 +25,14 @@ func (r *restorer) unpublished(key string, src, now *object.Inode) *object.Inode
 	if acl, changed := r.withoutNewPublicGrants(src.Xattrs[policy.ListAttribute], present[policy.ListAttribute]); changed {
 		private = withXattr(private, policy.ListAttribute, acl)
 	}
-	if r.isPublicWithTags(key, src.Xattrs[object.XattrTags]) && !r.isPublicWithTags(key, present[object.XattrTags]) {
+	publicACL := policy.KeptList(private.Xattrs[policy.ListAttribute], r.target.Root.String()).Public()
+	if r.policy.PublishesByTags(key, present[object.XattrTags], src.Xattrs[object.XattrTags], publicACL) {
 		private = withXattr(private, object.XattrTags, present[object.XattrTags])
 	}
 	if private != src && r.o.OnKeptPrivate != nil {
 		r.o.OnKeptPrivate()
 	}
 	return private
-}
-
-// isPublicWithTags reports whether the target's policy lets everyone read an object that has the given tags.
-func (r *restorer) isPublicWithTags(key string, tags []byte) bool {
-	get := policy.Request{Action: "s3:GetObject", Bucket: r.target.Name, Key: key, Tags: func() ([]byte, error) { return tags, nil }}
-	return r.policy.Decide(&get) == policy.Allowed
 }
 
 // withoutNewPublicGrants returns a stored S3 ACL without the grants to everyone that the present one lacks.
