@@ -223,6 +223,8 @@ func TestSnapshotRights(t *testing.T) {
 		f.want(403, "GET", assetSnapshots+"/s/diff?prefix=pub/old/", "", writer)
 
 		f.has(f.want(200, "POST", assetSnapshots+"/s/restore", `{"as":"clone"}`, owner), `"failed":3`, `"error"`, "!done")
+		f.want(403, "GET", "/objects/clone/hidden", "", owner)
+		f.want(204, "DELETE", "/buckets/clone/policy", "", owner) // which uncovers nothing, since those files were not copied
 		f.want(404, "GET", "/objects/clone/leak", "", owner)
 		f.want(404, "GET", "/objects/clone/hidden", "", owner)
 		f.want(404, "GET", "/objects/clone/tagged", "", owner)
