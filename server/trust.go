@@ -52,11 +52,11 @@ func (s *Server) guarded(path string, t rest.Traffic, n rest.Need, h rest.Handle
 		if isSignedLink(c.Request) { // it expires for its creator too
 			return authorized(c)
 		}
-		switch stranger := s.checkUser(c.Request); {
-		case errors.Is(stranger, peeruser.ErrBusy): // a mount would take a refusal as final
-			return object.Errorf(object.KindOverload, "%w", stranger)
-		case stranger != nil:
-			return explainToAnotherUser(c.Request, authorized(c), stranger)
+		switch untrusted := s.checkUser(c.Request); {
+		case errors.Is(untrusted, peeruser.ErrBusy): // a mount would take a refusal as final
+			return object.Errorf(object.KindOverload, "%w", untrusted)
+		case untrusted != nil:
+			return explainToAnotherUser(c.Request, authorized(c), untrusted)
 		}
 		keepFromOtherSites(c)
 		return unguarded(c)
@@ -112,10 +112,10 @@ func explainToAnotherSite(r *http.Request, err error) error {
 }
 
 // explainToAnotherUser adds to the demand for credentials why this client needs them.
-func explainToAnotherUser(r *http.Request, err, stranger error) error {
+func explainToAnotherUser(r *http.Request, err, untrusted error) error {
 	if !object.IsKind(err, object.KindUnauthenticated) || !auth.IsAnonymous(r) {
 		return err
 	}
 	return object.Errorf(object.KindUnauthenticated, "%w from everyone but its own user and root, and %v: "+
-		"get an access key from its owner ('bucketdb user add'), or start it with --allow-anonymous", err, stranger)
+		"get an access key from its owner ('bucketdb user add'), or start it with --allow-anonymous", err, untrusted)
 }

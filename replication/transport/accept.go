@@ -147,7 +147,7 @@ func connectionEnded(err error) bool {
 	return slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })
 }
 
-// oneUserWithoutSecret explains why a connection on plain TCP was refused. Whoever passes for a node gets
+// oneUserWithoutSecret explains why a connection on plain TCP was refused. A peer that passes for a node gets
 // all data and every access key.
 const oneUserWithoutSecret = "without a cluster secret, a node talks only to its own user and root: " +
 	"run all nodes as one user on Linux, or give them all the same --cluster-secret-file"
