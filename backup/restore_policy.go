@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -17,13 +17,13 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/notify"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
+	"github.com/skshohagmiah/bucketdb/internal/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

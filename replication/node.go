@@ -1,4 +1,4 @@
-// Package replication, exported only for compatibility, is one storage node. It runs the
+// Package replication is one storage node. It runs the
 // partitions' Raft groups, stores chunks, and offers the namespace as one linearizable whole, by
 // key (objects) and by inode ID (files).
 //
@@ -16,19 +16,19 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/internal/sse"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/secrets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/vitals"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pins"
 	"github.com/skshohagmiah/bucketdb/replication/internal/testhook"
-	"github.com/skshohagmiah/bucketdb/replication/pins"
-	"github.com/skshohagmiah/bucketdb/replication/sse"
+	"github.com/skshohagmiah/bucketdb/replication/internal/wal"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
-	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/access"
 )
 
 // repeatIfViewLost repeats a read during which the node that served it has failed.

@@ -39,6 +39,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/heal"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/replicas"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pins"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/check"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/recount"
@@ -57,7 +58,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -40,7 +40,7 @@ for target in $targets; do
   mkdir "$tmp/$name"
   build "${target%-*}" "${target#*-}"
   cp "$tmp/$target" "$binary"
-  cp -r "$tmp/man" "$tmp/completions" LICENSE server/dashboard/static/uPlot.LICENSE.txt "$tmp/$name/"
+  cp -r "$tmp/man" "$tmp/completions" LICENSE server/internal/dashboard/static/uPlot.LICENSE.txt "$tmp/$name/"
   git ls-files -z '*.md' 'docs/*' ':!*.go' | xargs -0 cp --parents -t "$tmp/$name" # the README, and what it links to
   [[ $target != linux-* ]] || cp -r cmd/bucketdb/internal/service/units "$tmp/$name/systemd"
   tar -C "$tmp" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="@$SOURCE_DATE_EPOCH" -c "$name" | gzip -n >"$out/$name.tar.gz"

@@ -110,7 +110,7 @@ run_all() {
   local package status=0
   for package in "${packages[@]}"; do
     case $package in
-    ./integration | ./fs | ./fs/diskcache | ./integration/posix | ./storage*) first+=("$package") ;; # their temporary directory is on the disk
+    ./integration | ./fs | ./internal/diskcache | ./integration/posix | ./storage*) first+=("$package") ;; # their temporary directory is on the disk
     *) others+=("$package") ;;
     esac
   done

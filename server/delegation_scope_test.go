@@ -13,9 +13,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	machine "github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
@@ -17,7 +18,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 // Door serves another protocol, such as S3, from the same node. The protocol supplies operations

@@ -19,11 +19,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/internal/diagnose"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/diagnose"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/compact"
 	"github.com/skshohagmiah/bucketdb/server/internal/conns"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 )
 
 // trace begins a request's span, with OpenTelemetry's HTTP attributes, and adds it to the context.

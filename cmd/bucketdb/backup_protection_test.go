@@ -10,9 +10,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 func TestBackupWithoutAKeySkipsEncryptedFiles(t *testing.T) {

@@ -21,8 +21,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/internal/diagnose"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/diagnose"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
-	"github.com/skshohagmiah/bucketdb/internal/sites"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/sites"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
-	"github.com/skshohagmiah/bucketdb/internal/sites"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/sites"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 )
 
 // traceFlush bounds the wait at the end for a collector that does not take the last spans.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 )
 
 // TestEndWithoutCollector: a collector that takes a request and never answers does not hold up the end.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
-	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/internal/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/warmup"
 )
 

@@ -21,8 +21,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 )
 
 // reference is what this program does when it is started as one of the things that we compare with:

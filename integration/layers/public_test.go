@@ -6,18 +6,41 @@ import (
 	"testing"
 )
 
-// forUsers lists the packages that other programs are meant to import.
-var forUsers = []string{"", "backup", "fs", "fs/fstest", "server", "server/api", "server/auth", "server/s3", "storage/object"}
+// public lists the packages that other programs may import, and that the API gate compares.
+var public = []string{"", "backup", "fs", "server/api", "storage/object"}
 
-func TestOtherExportedPackagesSayWhy(t *testing.T) {
+// shared lists the packages that are outside internal only because another top-level directory imports
+// them. They change freely.
+var shared = []string{
+	"cmd/bucketdb/sites", "docs", "fs/fstest",
+	"replication", "replication/control", "replication/namespace", "replication/placement", "replication/recovery",
+	"replication/steward", "replication/transport",
+	"server", "server/auth", "server/s3",
+	"storage/chunk", "storage/erasure", "storage/meta", "storage/vfs",
+}
+
+func TestNewPackagesAreInternal(t *testing.T) {
 	for _, p := range list(t) {
 		name := relative(p.ImportPath)
 		path := strings.Split(name, "/")
 		if p.Name == "main" || len(p.GoFiles) == 0 || path[0] == "integration" || slices.Contains(path, "internal") {
 			continue
 		}
-		if says := strings.Contains(p.Doc, "exported only for compatibility"); says == slices.Contains(forUsers, name) {
-			t.Errorf("%s must be for users, or say that it is exported only for compatibility, or be internal: %q", p.ImportPath, p.Doc)
+		if !slices.Contains(public, name) && !slices.Contains(shared, name) {
+			t.Errorf("%s can be imported by other programs: move it under an internal directory", p.ImportPath)
+		}
+	}
+}
+
+func TestReplicationImportsOnlyTheClientFromServer(t *testing.T) {
+	for _, p := range list(t) {
+		if !strings.HasPrefix(relative(p.ImportPath), "replication") {
+			continue
+		}
+		for _, imported := range p.Imports {
+			if name := relative(imported); strings.HasPrefix(name, "server") && name != "server/api" {
+				t.Errorf("%s imports %s", p.ImportPath, imported)
+			}
 		}
 	}
 }

@@ -46,7 +46,7 @@ func TestRaceSelection(t *testing.T) {
 			t.Errorf("%s starts goroutines: name a test that runs them in scripts/race.txt", name)
 		}
 	}
-	if !startsGoroutines(t, packages["replication/group"]) || startsGoroutines(t, packages["storage/object"]) {
+	if !startsGoroutines(t, packages["replication/internal/group"]) || startsGoroutines(t, packages["storage/object"]) {
 		t.Error("the search for goroutines is broken")
 	}
 }

@@ -3,7 +3,7 @@ package bucketsettings
 import (
 	"regexp"
 
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 )
 
 // This file gives the policy of one bucket to a copy with another name.

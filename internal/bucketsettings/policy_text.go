@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 )
 
 // This file edits the text of a policy, statement by statement.

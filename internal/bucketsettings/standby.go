@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

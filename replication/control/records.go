@@ -1,4 +1,4 @@
-// Package control, exported only for compatibility, is the control state of a cluster: its nodes,
+// Package control is the control state of a cluster: its nodes,
 // the placement of replicas and chunks, and the steps toward the planned placement. The state is in
 // partition 0, so every node has it. Apply changes it deterministically; Next reads it and returns
 // the steps to take. See DESIGN.md.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 )
 
 // evaluation is what entries would change. It has no effect until its transaction commits.

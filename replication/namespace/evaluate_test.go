@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

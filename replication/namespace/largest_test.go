@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

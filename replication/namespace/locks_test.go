@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

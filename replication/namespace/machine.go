@@ -1,4 +1,4 @@
-// Package namespace, exported only for compatibility, is the state machine of a partition: a
+// Package namespace is the state machine of a partition: a
 // filesystem whose files can be replaced whole. Apply is deterministic; clocks and random numbers
 // travel in the entry.
 //
@@ -14,7 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -1,4 +1,4 @@
-// Package placement, exported only for compatibility, decides which nodes hold the replicas of
+// Package placement decides which nodes hold the replicas of
 // partitions and the chunks: pure functions from nodes and today's map to tomorrow's, the same on
 // every node.
 //

@@ -1,4 +1,4 @@
-// Package recovery, exported only for compatibility, plans the recovery of a cluster that has
+// Package recovery plans the recovery of a cluster that has
 // permanently lost a majority, from the reports of the surviving nodes. It is pure: package
 // replication reads the reports and applies the plan on stopped nodes. See DESIGN.md.
 //
@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

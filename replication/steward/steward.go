@@ -1,4 +1,4 @@
-// Package steward, exported only for compatibility, is the reconciler: it observes this node and
+// Package steward is the reconciler: it observes this node and
 // its peers, and executes the steps that control.Next returns until the replicas match the plan.
 // See DESIGN.md.
 //
@@ -16,7 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"

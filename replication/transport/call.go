@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 // maxCallBytes bounds the requests that one connection has under way here.

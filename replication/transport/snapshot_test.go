@@ -25,7 +25,7 @@ type installed struct {
 }
 
 // installer is a follower that takes snapshots beside its appends, as
-// replication/group does.
+// replication/internal/group does.
 type installer struct {
 	g    *Group
 	got  chan installed

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 // Features are what a node says in its greeting that it understands, besides the version of the protocol: what others may do

@@ -12,7 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 )
 
 // TestTraces: calls and bulk streams have a span at both ends, and a node of a build before this gets calls as it knows them.

@@ -1,4 +1,4 @@
-// Package transport, exported only for compatibility, connects nodes. Each node has one listener,
+// Package transport connects nodes. Each node has one listener,
 // authenticated and encrypted with the cluster secret, that carries the Raft messages of all
 // groups, calls and bulk data. See DESIGN.md.
 //

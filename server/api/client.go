@@ -18,8 +18,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/dial"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 // Defaults of ClientOptions.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // Outlook predicts how REST would authorize one caller's requests in one bucket. It is for showing a

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/era"
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

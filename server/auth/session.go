@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/policy"
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/server/internal/seal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

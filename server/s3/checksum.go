@@ -22,8 +22,8 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/skshohagmiah/bucketdb/internal/digest"
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 )
 
 // The types of a multipart object's checksum: of its bytes, or of its parts' checksums.

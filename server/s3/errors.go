@@ -11,7 +11,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -20,9 +20,9 @@ import (
 	"github.com/aws/smithy-go"
 
 	"github.com/skshohagmiah/bucketdb/internal/inject"
+	"github.com/skshohagmiah/bucketdb/internal/sse"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/server"
 )
 

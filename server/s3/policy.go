@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

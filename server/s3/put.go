@@ -15,9 +15,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/fair"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

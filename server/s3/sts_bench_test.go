@@ -16,12 +16,12 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"github.com/skshohagmiah/bucketdb/internal/inject"
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testissuer"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 )
 
 // BenchmarkTemporaryCredentials reads 1 KiB over loopback as a user of one bucket, with a key and with

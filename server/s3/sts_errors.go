@@ -7,8 +7,8 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/server/internal/openid"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // This file reads the parameters of STS.

@@ -13,8 +13,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 	"github.com/skshohagmiah/bucketdb/server"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 // TestTraces: a request has a span named after its operation, below that of the client; log and span lead to each other; a link's signature stays out.

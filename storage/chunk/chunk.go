@@ -1,4 +1,4 @@
-// Package chunk, exported only for compatibility, stores immutable chunks on one node's disks. Each
+// Package chunk stores immutable chunks on one node's disks. Each
 // chunk is a file or a record in a pack, and is durable before Put returns. Every byte is verified
 // before it is returned. See storage/DESIGN.md.
 //

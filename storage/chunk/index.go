@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/ordered"
+	"github.com/skshohagmiah/bucketdb/storage/internal/ordered"
 )
 
 // index maps the chunks in one disk's packs to their records. storage/DESIGN.md describes it.

@@ -1,4 +1,4 @@
-// Package erasure, exported only for compatibility, splits a chunk into k data and m parity shards,
+// Package erasure splits a chunk into k data and m parity shards,
 // any k of which reconstruct it: Reed-Solomon over GF(2^8), using klauspost/reedsolomon.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.

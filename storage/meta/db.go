@@ -1,4 +1,4 @@
-// Package meta, exported only for compatibility, keeps one node's metadata: one Badger database,
+// Package meta keeps one node's metadata: one Badger database,
 // cut into ordered key ranges by partition. After any stop, a partition's state is a prefix of its
 // commits.
 //

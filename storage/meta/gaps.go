@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/skshohagmiah/bucketdb/internal/ordered"
+	"github.com/skshohagmiah/bucketdb/storage/internal/ordered"
 )
 
 // This file lets scans seek past runs of deleted keys. See DESIGN.md, "Gaps".

@@ -1,6 +1,6 @@
 package meta
 
-import "github.com/skshohagmiah/bucketdb/internal/ordered"
+import "github.com/skshohagmiah/bucketdb/storage/internal/ordered"
 
 // entry is one change that Badger does not have yet. It is never modified, only replaced.
 type entry struct {

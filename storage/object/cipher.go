@@ -11,7 +11,7 @@ type SSE struct {
 func (s *SSE) Customer() bool { return s != nil && len(s.Check) > 0 }
 
 // Cipher says how bytes are encrypted: AES-256-CTR under a key that is derived from another and the nonce
-// (package replication/sse), so a byte's place in the keystream is all that it takes to read it.
+// (package internal/sse), so a byte's place in the keystream is all that it takes to read it.
 type Cipher struct {
 	Key   string   `cbor:"1,keyasint,omitempty"` // id of the master key; "": the client's
 	Nonce [16]byte `cbor:"2,keyasint"`

@@ -1,4 +1,4 @@
-// Package vfs, exported only for compatibility, is the one small filesystem interface through which
+// Package vfs is the one small filesystem interface through which
 // every durable file operation goes, so that a test can fail, delay or tear exactly one call and
 // can cut power (drop what was not fsynced).
 //

@@ -8,7 +8,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/internal/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -3,7 +3,6 @@ package content
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/blocks"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
@@ -13,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
+	"github.com/skshohagmiah/bucketdb/internal/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

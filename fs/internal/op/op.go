@@ -16,8 +16,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
+	"github.com/skshohagmiah/bucketdb/internal/tracing"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
 
 var (

@@ -81,7 +81,7 @@ func isNewProtocol(change string) bool {
 // documented program uses.
 func isImplementationDetail(change string) bool {
 	name := strings.TrimLeft(change, "(*")
-	return strings.HasPrefix(name, "storage/meta.") || strings.HasPrefix(name, "replication/access.")
+	return strings.HasPrefix(name, "storage/meta.") || strings.HasPrefix(name, "replication/internal/access.")
 }
 
 // exportedNames returns the package-level names that other modules can use.

@@ -18,12 +18,12 @@ const (
 )
 
 var bugs = []bug{
-	{"an acknowledgement before the sync", []edit{{"replication/wal/commit.go",
+	{"an acknowledgement before the sync", []edit{{"replication/internal/wal/commit.go",
 		"if err := l.active.file.Sync(opAppendSync); err != nil {",
 		"if PLANTED {\ngo l.active.file.Sync(opAppendSync)\n} else if err := l.active.file.Sync(opAppendSync); err != nil {"}},
 		// A node does not start if a power cut has damaged a part of its log that it took for synced.
 		misfit + "|has not started|does not start|" + noProgress},
-	{"a lease that is too long", []edit{{"replication/group/lease.go",
+	{"a lease that is too long", []edit{{"replication/internal/group/lease.go",
 		"cmp.Or(g.cfg.leaseLength, leaseFor)", "cmp.Or(g.cfg.leaseLength, leaseFor)\nif PLANTED {\ng.lease.length = 4 * time.Second\n}"}},
 		"no order of the calls"},
 	{"a chunk released too early", []edit{{"replication/namespace/extents.go",

@@ -23,7 +23,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
-	"github.com/skshohagmiah/bucketdb/replication/wal"
+	"github.com/skshohagmiah/bucketdb/replication/internal/wal"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"

@@ -87,8 +87,8 @@ func OpenSpeaking(t *testing.T, cfg Config, lowest, highest uint64) (*Node, erro
 // NodeInOpenUpgrade returns a single node that writes the formats of the previous release.
 func NodeInOpenUpgrade(t *testing.T) *Node {
 	cfg := NewConfig(t)
-	cfg.Env.Protocol = formats.AutomaticProtocol
+	cfg.Env.Protocol = formats.PreviousProtocol
 	n := SwitchTo(t, OpenNode(t, cfg), formats.Protocol)
-	Must(t, errors.Join(n.Parts.Coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))
+	Must(t, n.HoldUpgrade(t.Context(), true))
 	return n
 }

@@ -11,14 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/sites"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
-	"github.com/skshohagmiah/bucketdb/internal/sites"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

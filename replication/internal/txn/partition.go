@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/access"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/pins"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pins"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/dashboard"
+	"github.com/skshohagmiah/bucketdb/server/internal/dashboard"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/storage/object"

@@ -14,8 +14,8 @@ import (
 	"github.com/gin-gonic/gin"
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/skshohagmiah/bucketdb/internal/diagnose"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/server/diagnose"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 )
 

@@ -12,12 +12,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/skshohagmiah/bucketdb/internal/diagnose"
 	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/diagnose"
 	"github.com/skshohagmiah/bucketdb/server/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 )

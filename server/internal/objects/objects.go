@@ -15,9 +15,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/internal/fair"
+	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/server/internal/fragmenthint"
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"

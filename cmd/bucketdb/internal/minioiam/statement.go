@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/internal/strictjson"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 const arnS3 = "arn:aws:s3:::"

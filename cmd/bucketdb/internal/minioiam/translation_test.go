@@ -13,7 +13,7 @@ import (
 	"testing/fstest"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 )
 
 // exported is when mc wrote testdata/iam-info.zip, from MinIO RELEASE.2025-01-20.

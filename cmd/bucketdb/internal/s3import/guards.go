@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // This file refuses a source and a target that do not belong together, before either a setting or a key is changed.

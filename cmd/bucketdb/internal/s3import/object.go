@@ -16,9 +16,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/transfer"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 )
 
 // aclXML gives its owner full control, and lets each reader, which is an ID or a URI, read.

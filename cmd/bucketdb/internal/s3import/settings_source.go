@@ -13,8 +13,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/cors"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // sourceSettings are those of a bucket at the source, as far as BucketDB has them. The maps are by the name of a setting.

@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
+	"github.com/skshohagmiah/bucketdb/internal/sse"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
@@ -19,7 +20,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/skshohagmiah/bucketdb/replication/access"
-	"github.com/skshohagmiah/bucketdb/replication/pins"
+	"github.com/skshohagmiah/bucketdb/replication/internal/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pins"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

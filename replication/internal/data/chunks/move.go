@@ -9,7 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -17,7 +17,7 @@ import (
 
 // A chunk group moves to this node in steps: the control leader makes the group joint, and this
 // node adopts that placement, lists the chunks on the old replica nodes, fetches and verifies them,
-// and reports the group as verified. See replication/copies/DESIGN.md, "Moves".
+// and reports the group as verified. See replication/internal/copies/DESIGN.md, "Moves".
 
 const (
 	// Fetchers is how many chunks are fetched or verified concurrently at the base rate.

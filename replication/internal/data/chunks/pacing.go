@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 )
 
-// See "Rates" in replication/copies/DESIGN.md.
+// See "Rates" in replication/internal/copies/DESIGN.md.
 
 const (
 	// pacingInterval is how often a node that has work looks at the clients' load.

@@ -20,7 +20,7 @@ import (
 
 // A node that gets a slot in a failover is a replica node at once, so the comparison fetches its
 // chunks. This file decides when a comparison proves that the slot's former holders are no longer
-// needed. See replication/copies/DESIGN.md, "Rebuilds".
+// needed. See replication/internal/copies/DESIGN.md, "Rebuilds".
 
 const (
 	// uploadsWait is how long a comparison waits for the uploads from before a failover.

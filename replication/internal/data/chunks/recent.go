@@ -11,9 +11,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -23,7 +23,7 @@ import (
 )
 
 // An owner's leader lists the chunks that it has recorded after a node's watermark. See
-// replication/copies/DESIGN.md, "Comparisons".
+// replication/internal/copies/DESIGN.md, "Comparisons".
 
 const (
 	// recentPageChunks is how many chunks one response covers.

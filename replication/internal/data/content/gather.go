@@ -2,7 +2,7 @@ package content
 
 import (
 	"github.com/skshohagmiah/bucketdb/internal/fair"
-	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

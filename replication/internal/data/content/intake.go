@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

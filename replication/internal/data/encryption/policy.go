@@ -5,6 +5,7 @@ package encryption
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/sse"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
@@ -12,7 +13,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
-	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
-	"github.com/skshohagmiah/bucketdb/replication/wal"
+	"github.com/skshohagmiah/bucketdb/replication/internal/wal"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

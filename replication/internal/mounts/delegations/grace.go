@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/replication/access"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

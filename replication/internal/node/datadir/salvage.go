@@ -13,18 +13,18 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/wal"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/recovery"
-	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// "Salvage" in replication/wal/DESIGN.md has the steps, and what a crash leaves.
+// "Salvage" in replication/internal/wal/DESIGN.md has the steps, and what a crash leaves.
 
 const (
 	// stoppedName is the file that a clean stop leaves. It has each partition's applied index.

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/wal"
 	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
-	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"

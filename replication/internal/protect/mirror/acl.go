@@ -3,7 +3,7 @@ package mirror
 import (
 	"path"
 
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 )
 
 // translateACL converts an object's S3 ACL between a site's target and its source, in either direction.
