@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
@@ -128,7 +129,7 @@ type Store struct {
 	codecs codecs
 	hints  *hints
 	mends  mends
-	pace   *Pacer // of repairs
+	pace   *pace.Pacer // of repairs
 	stats  counters
 
 	mu     sync.Mutex // guards what follows
@@ -169,7 +170,7 @@ func New(o Options) (*Store, error) {
 		code:    semaphore.NewWeighted(codeBytes),
 		repairs: semaphore.NewWeighted(repairBytes),
 		hints:   newHints(),
-		pace:    NewPacer(o.RepairRate),
+		pace:    pace.New(o.RepairRate, 0),
 	}
 	s.speed.tokens = hedgeBurst
 	s.ctx, s.cancel = context.WithCancel(context.Background())

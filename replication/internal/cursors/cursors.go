@@ -9,7 +9,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -142,9 +141,6 @@ func (s *Store) read(ctx context.Context) (table, *object.Inode, error) {
 // change sets a record, or removes one that has no position. Its entry is conditional on the state of
 // the root directory that it has read, so it undoes no other node's change, however late it arrives.
 func (s *Store) change(ctx context.Context, name string, r record) error {
-	if !s.Coord.Cluster.Uses(formats.QueuedConditions) { // an older replica would ignore the condition
-		return nil
-	}
 	for attempt := 1; ; attempt++ {
 		all, root, err := s.read(ctx)
 		if _, stored := all[name]; err != nil || !stored && r.Position == nil {

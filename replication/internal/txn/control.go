@@ -2,11 +2,8 @@ package txn
 
 import (
 	"context"
-	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -27,12 +24,7 @@ func (co *Coordinator) AwaitAdoption(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return co.Cluster.AwaitState(ctx, func(s *control.State) bool {
-		if s.Epoch == current.Epoch && !current.Floor.Has(formats.Tenants) { // some settings did not raise it then
-			return member.SettingsDigest(s) == member.SettingsDigest(current) && slices.Equal(s.Quotas, current.Quotas)
-		}
-		return s.Epoch >= current.Epoch
-	})
+	return co.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Epoch >= current.Epoch })
 }
 
 // ControlState reads the control state, linearizably or from the local replica. It implements

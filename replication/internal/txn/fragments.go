@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -214,13 +213,9 @@ func (co *Coordinator) CompleteStep(ctx context.Context, id object.InodeID) erro
 
 // sendNames gives each fragment of a split its share of a step.
 func (co *Coordinator) sendNames(ctx context.Context, split *object.Split, step uint64, shares []namespace.MovingNames) error {
-	marksCopies := co.Cluster.Uses(formats.SplitDelegations)
 	var g errgroup.Group
 	for i, fragment := range split.Fragments {
 		share := &shares[i]
-		for j := 0; j < len(share.Names) && !marksCopies; j++ {
-			share.Names[j].Copied = 0
-		}
 		g.Go(func() error {
 			op := &namespace.SplitOp{Dir: fragment, Step: step, Receive: share}
 			r, err := co.Apply(ctx, fragment.Partition(), &namespace.Command{Split: op})

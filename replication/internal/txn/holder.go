@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -30,9 +29,9 @@ func WithHolderOf(ctx context.Context, id namespace.HolderID, user string) conte
 }
 
 // BindHolder returns the ID by which the cluster knows a user's holder. For another user, the same
-// name is another holder. All nodes must agree on it, so it is id until the upgrade is finished.
+// name is another holder.
 func (co *Coordinator) BindHolder(id namespace.HolderID, user string) namespace.HolderID {
-	if user == "" || id.IsZero() || !co.Cluster.Uses(formats.BoundHolders) {
+	if user == "" || id.IsZero() {
 		return id
 	}
 	sum := sha256.Sum256(append(id[:], user...))
@@ -63,7 +62,7 @@ type auxiliary struct{}
 // ForNames returns the context for a holder's link, unlink or rename of a file. It is like ForHolder, but
 // only for a holder that takes links: a released mount learns of the other entries by their recalls.
 func (co *Coordinator) ForNames(ctx context.Context) context.Context {
-	if ctx.Value(forHolderKey{}) != nil || ctx.Value(holderKey{}) == nil || !co.Cluster.Uses(formats.QueuedLog) {
+	if ctx.Value(forHolderKey{}) != nil || ctx.Value(holderKey{}) == nil {
 		return ctx
 	}
 	return context.WithValue(ctx, forHolderKey{}, auxiliary{})
@@ -91,10 +90,10 @@ func (co *Coordinator) InSplit(ctx context.Context, dir object.InodeID) context.
 	return ForHolder(ctx)
 }
 
-// Holder returns the holder of ctx. It is zero if there is none, or the cluster has no delegations.
+// Holder returns the holder of ctx. It is zero if there is none.
 func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
 	named, ok := ctx.Value(holderKey{}).(namedHolder)
-	if !ok || !co.Cluster.Uses(formats.Delegations) {
+	if !ok {
 		return namespace.HolderID{}
 	}
 	return co.BindHolder(named.id, named.user)

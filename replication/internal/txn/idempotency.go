@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -91,9 +90,9 @@ func (co *Coordinator) decidersOf(ctx context.Context, mut Mutation) ([]object.P
 		fragments, err = co.Fragments(ctx, in)
 	}
 	switch {
-	case object.IsKind(err, object.KindStale) && co.Cluster.Uses(formats.Splits):
+	case object.IsKind(err, object.KindStale):
 		return nil, nil // it may have had fragments, which are gone, unlike their results
-	case types.IgnoreStale(err) != nil:
+	case err != nil:
 		return nil, err
 	}
 	for _, f := range fragments {

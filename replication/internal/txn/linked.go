@@ -20,6 +20,7 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if err != nil {
 		return nil, err
 	}
+	// The intent of an upgrade is also proposed under an older floor.
 	if cmd.ChecksLinks = co.Cluster.Uses(formats.QueuedLog) && cmd.ReachesFiles(); cmd.ChecksLinks && !onlyStores(cmd) {
 		declareFromReplica(p.Local(), cmd)
 	}

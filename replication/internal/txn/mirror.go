@@ -2,9 +2,6 @@ package txn
 
 import (
 	"context"
-
-	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // The generation travels in the context, not in Mutation, because every step of a change needs it.
@@ -38,12 +35,4 @@ func pruningFor(ctx, other context.Context) context.Context {
 		return ctx
 	}
 	return WithPruning(WithGeneration(ctx, generationOf(other)))
-}
-
-// Hint returns the path hint for a name in a directory, or nil until every node stores hints.
-func (co *Coordinator) Hint(dir object.InodeID, name string) *object.Spot {
-	if !co.Cluster.Uses(formats.Mirrors) {
-		return nil
-	}
-	return &object.Spot{Dir: dir, Name: name}
 }

@@ -30,9 +30,7 @@ func (co *Coordinator) proposeOnce(ctx context.Context, id object.PartitionID, c
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
 		cmd.Holder, cmd.Auxiliary = co.Holder(ctx), cmd.Token == nil && ctx.Value(forHolderKey{}) == auxiliary{}
 	}
-	if err := co.setTime(ctx, id, cmd); err != nil {
-		return nil, err
-	}
+	co.setTime(cmd)
 	cmd.Counts, cmd.Generation = true, generationOf(ctx)
 	if cmd.Generation != 0 { // no reader sees these steps
 		cmd.Notices = nil

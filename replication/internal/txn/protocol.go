@@ -2,7 +2,6 @@ package txn
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -127,24 +126,11 @@ func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
 }
 
 // setTime dates a command. While the date is in doubt, stamps need the latest that it can be, and object
-// locks the earliest. The entries of older protocols have one time for both, so their locks are checked here.
-func (co *Coordinator) setTime(ctx context.Context, id object.PartitionID, c *namespace.Command) error {
-	date, s := co.Cluster.Clock.Read(), co.Cluster.State()
+// locks the earliest.
+func (co *Coordinator) setTime(c *namespace.Command) {
+	date := co.Cluster.Clock.Read()
 	c.Now, c.Doubt = date.Latest.UnixNano(), 0
-	switch {
-	case date.Doubt == "":
-	case formats.Rules24.In(c.Protocol):
+	if date.Doubt != "" && formats.Rules24.In(c.Protocol) { // the intent of an upgrade is also proposed under an older floor
 		c.Doubt = int64(date.Latest.Sub(date.Earliest))
-	case s != nil && slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }):
-		open := func() (*namespace.View, error) { return co.View(ctx, id) }
-		var peersMayLock func(object.InodeID) bool
-		if !co.Cluster.Alone() {
-			peersMayLock = func(bucket object.InodeID) bool {
-				locks, _ := co.Cluster.ObjectLockOf(bucket)
-				return locks
-			}
-		}
-		return date.Explain(c.CheckDoubtedLocks(date.Earliest.UnixNano(), peersMayLock, open))
 	}
-	return nil
 }

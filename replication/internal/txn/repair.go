@@ -5,7 +5,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -85,15 +84,12 @@ func fits(f *object.Fragment, source *object.Split) bool {
 // or is missing if that is nil.
 func (co *Coordinator) repair(ctx context.Context, parent *object.Inode, i int, found *object.Inode, from *object.Split) (*object.Inode, error) {
 	id := parent.Split.Fragments[i]
-	c := &namespace.RepairFragment{Node: namespace.NewFragments(parent, len(parent.Split.Fragments))[i]}
+	c := &namespace.RepairFragment{Node: namespace.NewFragments(parent, len(parent.Split.Fragments))[i], Copies: from.Ways}
 	c.Node.Fragment.Steps, c.Node.Fragment.Received = from.Steps, from.Moved
-	if co.Cluster.Uses(formats.SplitDelegations) {
-		c.Copies = from.Ways
-	}
 	if found != nil {
 		if found.Split != nil && (c.Copies == 0 || !found.Split.Moved.All) { // its own leader finishes its split
 			return nil, object.Errorf(object.KindBusy,
-				"the split of directory %s has lost steps, and continues once all nodes are upgraded and its fragment %s has passed its names on",
+				"the split of directory %s has lost steps, and continues once its fragment %s has passed its names on",
 				parent.Directory(), id)
 		}
 		c.Version, c.Steps = found.Version, found.Fragment.Steps

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -39,9 +38,6 @@ func (co *Coordinator) ConfirmSettingsIn(ctx context.Context, id object.Partitio
 	p, err := co.Partition(id)
 	if err != nil {
 		return err
-	}
-	if !co.Cluster.Uses(formats.Tenants) {
-		p = co.Partitions()[object.Control]
 	}
 	ctx, cancel := context.WithTimeout(ctx, co.Timeout())
 	defer cancel()
@@ -99,8 +95,8 @@ func errStaleSettings(cause error) error {
 // the change's commit, and precede the wait for other nodes.
 func (co *Coordinator) AnnounceSettings(ctx context.Context) error {
 	state, err := co.Control(ctx)
-	if err != nil || !state.Floor.Has(formats.Tenants) {
-		return err // a node that has adopted a higher floor has adopted the change too
+	if err != nil {
+		return err
 	}
 	var g errgroup.Group
 	g.SetLimit(64)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -21,9 +20,6 @@ var ErrLimit = errors.New("the limit on buckets")
 func (svc *Service) Admit(ctx context.Context, name string, a types.Allowance) (*control.AdmitBucket, error) {
 	if a == (types.Allowance{}) {
 		return nil, nil
-	}
-	if err := svc.Coord.Require(ctx, formats.UserLimits); err != nil {
-		return nil, err
 	}
 	admit := &control.AdmitBucket{Creator: a.Creator,
 		Quota: control.Quota{Bytes: a.Quota.Bytes, Inodes: a.Quota.Inodes, SnapshotBytes: a.Quota.SnapshotBytes}}

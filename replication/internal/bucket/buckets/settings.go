@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -62,16 +61,11 @@ func (svc *Service) CheckEncryption(ctx context.Context) error {
 }
 
 // SetQuota sets or removes a bucket's quota. A bucket that already exceeds it rejects growth but
-// loses nothing. Before protocol 14, other nodes follow only shortly after it returns.
+// loses nothing.
 func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket string, q types.Quota) (types.Bucket, error) {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err != nil {
 		return types.Bucket{}, err
-	}
-	if q.SnapshotBytes != 0 {
-		if err := svc.Coord.Require(ctx, formats.Tenants); err != nil {
-			return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
-		}
 	}
 	if err := svc.RecallBriefly(ctx, b.Root); err != nil {
 		return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
@@ -79,15 +73,10 @@ func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket strin
 	was, _ := svc.Cluster.State().Quota(b.Root)
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
 		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes, Creator: was.Creator}}}
-	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil && !svc.Cluster.Uses(formats.Tenants) {
-		// Start a tree walk to count what has not been counted yet.
-		_, err = svc.Coord.Commit(ctx, txn.Mutation{Token: txn.NewSessionToken()}, b.Root.Partition(),
-			&namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
-	}
-	if err == nil {
+	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil {
 		err = svc.Coord.AwaitAdoption(ctx)
 	}
-	if err == nil && svc.Cluster.Uses(formats.Tenants) {
+	if err == nil {
 		err = svc.awaitSettings(ctx)
 	}
 	if err != nil {
@@ -141,9 +130,6 @@ func (svc *Service) awaitSettings(ctx context.Context) error {
 func (svc *Service) SetMountRetention(ctx context.Context, mut txn.Mutation, bucket string, on bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.Coord.Require(ctx, formats.MountRetention)
-	}
-	if err == nil {
 		err = svc.changeLocking(ctx, mut, "set mount retention", control.SetVersioning{Bucket: b.Root, MountRetention: &on})
 	}
 	return object.WithOp(err, "set mount retention", bucket, "")
@@ -165,16 +151,13 @@ func (svc *Service) changeLocking(ctx context.Context, mut txn.Mutation, op stri
 
 // SetWebhook sets the webhook for all changes that begin after it returns. A nil h removes the
 // webhook and drops pending events, as one that is off does. It returns KindInvalid for an invalid
-// webhook, and KindVersion if a node's release lacks webhooks, or an unfinished upgrade those that are off.
+// webhook.
 func (svc *Service) SetWebhook(ctx context.Context, mut txn.Mutation, bucket string, h *types.Webhook) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil && h != nil {
 		named := *h
 		named.Name, h = bucket, &named
 		err = h.Validate()
-	}
-	if err == nil && h != nil && h.Off {
-		err = svc.Coord.Require(ctx, formats.WebhooksOff)
 	}
 	if err == nil {
 		err = svc.change(ctx, mut, "set webhook", b.Root, &control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})

@@ -32,7 +32,7 @@ func (enf *Enforcer) capacity(
 ) (u types.Usage, reservedBytes int64, err error) {
 	others := enf.remoteSpace(ctx, since)
 	own, err := enf.localSpace(ctx)
-	reservedBytes = sumReserved(own.Reserved, others, func(r reservationInfo) bool { return r.OnDisks })
+	reservedBytes = sumReserved(own.Reserved, others)
 	all := map[control.NodeID]spaceReport{control.NodeID(enf.Cluster.NodeID): own}
 	maps.Copy(all, others)
 	var active, draining []types.Usage

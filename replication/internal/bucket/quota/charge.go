@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -21,9 +20,6 @@ func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err err
 	q, ok, err := enf.quotaFor(ctx, g)
 	if err != nil || !ok {
 		return func() {}, err
-	}
-	if !enf.UsesGrants(ctx) {
-		return enf.chargeBySum(ctx, txn.Mutation{}, q, g)
 	}
 	d, id := enf.newDemand(q, g), types.RandomID()
 	var held *namespace.Result
@@ -67,9 +63,6 @@ func (enf *Enforcer) ChargePeak(ctx context.Context, g Growth, peak namespace.Us
 	q, ok, err := enf.QuotaAt(ctx, g.In)
 	if err != nil || !ok {
 		return func() {}, err
-	}
-	if !enf.hasAllowance() {
-		return enf.Charge(ctx, g)
 	}
 	growth := limited(q, g.Usage)
 	surplus := limited(q, peak).Over(growth)

@@ -55,7 +55,7 @@ func (enf *Enforcer) excess(ctx context.Context, bucket object.InodeID) (u names
 
 // bucketsOf returns the buckets of an inode, or none if no quota can apply.
 func (enf *Enforcer) bucketsOf(ctx context.Context, ino object.InodeID) ([]object.InodeID, error) {
-	if s := enf.Cluster.State(); s == nil || len(s.Quotas) == 0 || txn.IsMirror(ctx) || !enf.hasAllowance() {
+	if s := enf.Cluster.State(); s == nil || len(s.Quotas) == 0 || txn.IsMirror(ctx) {
 		return nil, nil
 	}
 	return enf.Paths.ChargedBuckets(ctx, ino)
@@ -63,8 +63,7 @@ func (enf *Enforcer) bucketsOf(ctx context.Context, ino object.InodeID) ([]objec
 
 // LimitsLinks reports whether a file has links in several buckets, of which one has a quota of bytes.
 func (enf *Enforcer) LimitsLinks(file *object.Inode) bool {
-	return len(file.Buckets) > 1 && enf.hasAllowance() &&
-		slices.ContainsFunc(file.Labels(), func(b object.InodeID) bool { return enf.Cluster.Quota(b).Bytes > 0 })
+	return len(file.Buckets) > 1 && slices.ContainsFunc(file.Labels(), func(b object.InodeID) bool { return enf.Cluster.Quota(b).Bytes > 0 })
 }
 
 // spendInEach is Spend in several buckets of a file. The entry spends a grant in the bucket in which its

@@ -6,7 +6,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -37,15 +36,9 @@ func grantOf(ctx context.Context, mut txn.Mutation) namespace.GrantID {
 	return mut.Token.Session
 }
 
-// UsesGrants reports whether quotas are enforced by grants. It raises the protocol floor if all
-// members allow that.
-func (enf *Enforcer) UsesGrants(ctx context.Context) bool {
-	return enf.Cluster.Uses(formats.Tenants) || enf.Coord.Require(ctx, formats.Tenants) == nil
-}
-
 // Grants reports whether a bucket has a quota of which clients can get grants.
 func (enf *Enforcer) Grants(bucket object.InodeID) bool {
-	return enf.Cluster.Quota(bucket).Limits() && enf.Cluster.Uses(formats.Tenants)
+	return enf.Cluster.Quota(bucket).Limits()
 }
 
 // AllowsQueue reports whether a bucket's quota cannot refuse what the client of ctx queues.

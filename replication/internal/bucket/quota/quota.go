@@ -83,9 +83,6 @@ func (enf *Enforcer) quotaFor(ctx context.Context, g Growth) (q control.Quota, o
 	if g.Exempt || txn.IsMirror(ctx) { // a mirror's target checks whole points
 		return q, false, nil
 	}
-	if g.Finished() == (namespace.Usage{}) && !enf.hasAllowance() {
-		return q, false, nil
-	}
 	q, ok, err = enf.QuotaAt(ctx, g.In)
 	return q, ok && limited(q, g.Usage) != namespace.Usage{}, err
 }

@@ -172,9 +172,6 @@ func (enf *Enforcer) openTally(ctx context.Context, l *namespace.Ledger, since t
 
 // RecallFromNodes recalls the nodes' shares in a bucket, which an earlier quota may have allowed.
 func (enf *Enforcer) RecallFromNodes(ctx context.Context, bucket object.InodeID) error {
-	if !enf.UsesGrants(ctx) {
-		return nil
-	}
 	l, err := enf.ledger(ctx, bucket)
 	if err != nil {
 		return err

@@ -78,8 +78,8 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut txn.Mutation, dir object.I
 	if err != nil {
 		return Reservation{}, err
 	}
-	if !ok || !enf.UsesGrants(ctx) {
-		r, err := enf.reserveHere(ctx, key, q, o)
+	if !ok {
+		r, err := enf.reserveHere(ctx, key, o)
 		r.Files = o.MostFiles
 		return r, err
 	}
@@ -92,18 +92,18 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut txn.Mutation, dir object.I
 		return grant, err
 	}
 	o.Most = grant.Bytes
-	disks, err := enf.reserveHere(ctx, key, control.Quota{}, o)
+	disks, err := enf.reserveHere(ctx, key, o)
 	if grant.Bytes, grant.Anywhere = disks.Bytes, false; disks.Bytes < o.Least {
 		grant.Quota, grant.Contested = false, disks.Contested
 	}
 	return grant, err
 }
 
-// reserveHere makes a reservation in this node's memory. q is zero unless the cluster lacks grants.
-func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, q control.Quota, o ReserveOptions) (Reservation, error) {
+// reserveHere makes a reservation in this node's memory.
+func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, o ReserveOptions) (Reservation, error) {
 	want := o.Least
 	if o.Most > o.Least {
-		estimate, err := enf.headroomOf(ctx, key.bucket, q, o.QuotaOnly, time.Time{})
+		estimate, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Time{})
 		if err != nil {
 			return Reservation{}, err
 		}
@@ -116,66 +116,49 @@ func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, q cont
 		return Reservation{Bytes: want}, err
 	}
 	had := want - more
-	now, err := enf.headroomOf(ctx, key.bucket, q, o.QuotaOnly, time.Now())
+	now, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Now())
 	if got := min(more, now.available+more); err == nil && had+got >= o.Least {
 		enf.reservations.grant(r, more, max(0, got))
 		return Reservation{Bytes: had + max(0, got)}, nil
 	}
 	enf.reservations.grant(r, more, 0)
-	return Reservation{Bytes: had, Quota: now.quota, Contested: now.left >= o.Least}, err
+	return Reservation{Bytes: had, Contested: now.left >= o.Least}, err
 }
 
 // headroom is the free space of a bucket, in bytes.
 type headroom struct {
 	left      int64 // ignoring reservations
 	available int64 // after all reservations and requests; may be negative
-	quota     bool  // the quota is the limit, not the disks
 }
 
-// headroomOf returns a bucket's free space. since is as for remoteSpace.
-func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, q control.Quota, quotaOnly bool, since time.Time) (headroom, error) {
-	v := headroom{left: math.MaxInt64 / 4, available: math.MaxInt64 / 4}
-	if q.Bytes > 0 {
-		reserved := enf.reservedIn(ctx, bucket, since) // before the usage, so concurrent writes count at least once
-		left, err := enf.remaining(ctx, q, cmp.Or(since, recently()))
-		if err != nil {
-			return v, err
-		}
-		v = headroom{left: left.Bytes, available: left.Bytes - reserved, quota: true}
-	}
+// headroomOf returns the free disk space for a bucket, which is unlimited with quotaOnly. since is as for remoteSpace.
+func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, quotaOnly bool, since time.Time) (headroom, error) {
+	const unlimited = math.MaxInt64 / 4
 	if quotaOnly {
-		return v, nil
+		return headroom{left: unlimited, available: unlimited}, nil
 	}
 	scheme, err := enf.schemeAt(ctx, bucket)
 	if err != nil {
-		return v, err
+		return headroom{}, err
 	}
 	u, reservedBytes, err := enf.capacity(ctx, scheme, since)
-	free := int64(min(u.FreeBytes, math.MaxInt64/4))
-	return headroom{left: min(v.left, free), available: min(v.available, free-reservedBytes),
-		quota: v.quota && v.available <= free-reservedBytes}, err
+	free := int64(min(u.FreeBytes, unlimited))
+	return headroom{left: free, available: free - reservedBytes}, err
 }
 
-// reservedIn returns the bytes reserved in a bucket on all nodes. since is as for remoteSpace.
-func (enf *Enforcer) reservedIn(ctx context.Context, bucket object.InodeID, since time.Time) int64 {
-	return sumReserved(enf.reservations.list(), enf.remoteSpace(ctx, since), func(r reservationInfo) bool {
-		return r.Bucket == bucket
-	})
-}
-
-// sumReserved sums the reservations that include selects. A session that switched nodes leaves a
+// sumReserved sums the reservations of disk space. A session that switched nodes leaves a
 // reservation behind, so each counts once: with this node's value, or else with the largest.
-func sumReserved(own []reservationInfo, others map[control.NodeID]spaceReport, include func(reservationInfo) bool) (sum int64) {
+func sumReserved(own []reservationInfo, others map[control.NodeID]spaceReport) (sum int64) {
 	bytes := map[reservationKey]int64{}
 	for _, report := range others {
 		for _, r := range report.Reserved {
-			if key := (reservationKey{r.Session, r.Bucket}); include(r) {
+			if key := (reservationKey{r.Session, r.Bucket}); r.OnDisks {
 				bytes[key] = max(bytes[key], r.Bytes)
 			}
 		}
 	}
 	for _, r := range own {
-		if include(r) {
+		if r.OnDisks {
 			bytes[reservationKey{r.Session, r.Bucket}] = r.Bytes
 		}
 	}

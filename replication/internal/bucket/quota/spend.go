@@ -32,10 +32,6 @@ func (enf *Enforcer) spendAtHome(ctx context.Context, mut txn.Mutation, g Growth
 	if err != nil || !ok {
 		return mut, func() { enf.consumeReservation(ctx, mut, g) }, err
 	}
-	if !enf.UsesGrants(ctx) {
-		done, err = enf.chargeBySum(ctx, mut, q, g)
-		return mut, done, err
-	}
 	f := &funding{Enforcer: enf, demand: enf.newDemand(q, g), partition: g.partition()}
 	if g.Accepted {
 		f.client = grantOf(ctx, mut)
@@ -244,9 +240,6 @@ type demand struct {
 }
 
 func (enf *Enforcer) newDemand(q control.Quota, g Growth) *demand {
-	if !enf.hasAllowance() {
-		g.Replaces = nil
-	}
 	return &demand{arrived: time.Now(), quota: q, need: limited(q, g.Usage), freed: g.Freed, replaces: g.Replaces}
 }
 

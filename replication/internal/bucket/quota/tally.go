@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -37,8 +36,6 @@ type tally struct {
 	parts   map[object.PartitionID]reading
 	used    namespace.Holdings
 	owed    namespace.Usage // the bucket's debts, as unfinished data
-	// allowance means that the cluster bounds unfinished data.
-	allowance bool
 	// shares has what is left of each grant's shares together, and unread the part of that in
 	// partitions that did not respond, which may be spent already.
 	shares, unread map[namespace.GrantID]namespace.Usage
@@ -55,11 +52,7 @@ type reading struct {
 // left returns what the usage leaves of a quota, and the uploads and debts of its allowance. It ignores
 // grants and nameless files, which may be about to go, and may be negative.
 func (t *tally) left(q control.Quota) namespace.Usage {
-	left := limitsOf(q).Minus(t.used.Usage)
-	if t.allowance {
-		left = left.Plus(allowanceOf(q).Minus(t.used.Uploads).AsUnfinished()).Minus(t.owed)
-	}
-	return left
+	return limitsOf(q).Minus(t.used.Usage).Plus(allowanceOf(q).Minus(t.used.Uploads).AsUnfinished()).Minus(t.owed)
 }
 
 // counted returns how much of a grant counts against the quota.
@@ -162,7 +155,6 @@ type account struct {
 	dismissing semaphore
 
 	mu        sync.Mutex
-	inFlight  namespace.Usage // of chargeBySum
 	allotting map[object.PartitionID]semaphore
 }
 
@@ -214,11 +206,11 @@ func (enf *Enforcer) tally(ctx context.Context, bucket object.InodeID, since tim
 		return nil, err
 	}
 	defer a.tallying.release()
-	if a.last != nil && a.last.started.After(since) && a.last.allowance == enf.hasAllowance() {
+	if a.last != nil && a.last.started.After(since) {
 		return a.last, nil
 	}
 	time.Sleep(time.Until(since.Add(1))) // a coarse or simulated clock may not have moved
-	t := &tally{started: time.Now(), allowance: enf.hasAllowance(), parts: map[object.PartitionID]reading{},
+	t := &tally{started: time.Now(), parts: map[object.PartitionID]reading{},
 		shares: map[namespace.GrantID]namespace.Usage{}, unread: map[namespace.GrantID]namespace.Usage{}}
 	var err error
 	if t.ledger, err = enf.ledger(ctx, bucket); err != nil {
@@ -328,11 +320,8 @@ func (enf *Enforcer) eachPartition(fn func(object.PartitionID)) {
 	_ = g.Wait() // nothing fails
 }
 
-// ledger reads a bucket's ledger linearizably. It is empty in a cluster without grants.
+// ledger reads a bucket's ledger linearizably.
 func (enf *Enforcer) ledger(ctx context.Context, bucket object.InodeID) (l *namespace.Ledger, err error) {
-	if !enf.Cluster.Uses(formats.Tenants) {
-		return &namespace.Ledger{Bucket: bucket}, nil
-	}
 	err = enf.Coord.InView(ctx, bucket.Partition(), func(v *namespace.View) (err error) {
 		l, err = v.Ledger(bucket)
 		return err

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -19,8 +18,6 @@ import (
 // namelessPage is how many nameless files are examined at a time, and dismissBatch how many one entry
 // dismisses.
 const namelessPage, dismissBatch = 4096, 128
-
-func (enf *Enforcer) hasAllowance() bool { return enf.Cluster.Uses(formats.UnfinishedUsage) }
 
 // withNameless returns the tally as it would be with other nameless files.
 func (t *tally) withNameless(u namespace.Usage) *tally {

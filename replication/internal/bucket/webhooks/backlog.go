@@ -3,7 +3,6 @@ package webhooks
 import (
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -64,7 +63,7 @@ func (dp *Dispatcher) isDrained(bucket object.InodeID, backlog namespace.Backlog
 
 // drainedIn returns the backlogs that a partition can forget. A later call finds those that it misses.
 func (dp *Dispatcher) drainedIn(p *txn.Partition, bucket object.InodeID) (list []namespace.Backlog) {
-	if r := p.Local(); r != nil && dp.Cluster.Uses(formats.SplitDelegations) {
+	if r := p.Local(); r != nil {
 		_ = txn.InLocalView(dp.Background.Context(), r, func(v *namespace.View) (err error) {
 			list, err = v.Backlogs(bucket)
 			return err

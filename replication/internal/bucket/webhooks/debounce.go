@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -104,7 +103,7 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		if h := dp.Cluster.Webhook(p.Bucket); h != nil && h.Wants(EventPut, p.Key) {
 			notice.Event = EventPut
 		}
-		if in := dp.Coord.FragmentOf(p.Dir, p.Name); in.Partition() != f.ID.Partition() && dp.Cluster.Uses(formats.SplitDelegations) {
+		if in := dp.Coord.FragmentOf(p.Dir, p.Name); in.Partition() != f.ID.Partition() {
 			notice.In = in
 		}
 		return nil
@@ -115,9 +114,6 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 // addLinks adds the events for the other names that a file remembers. A write changes them all. They also
 // stand in for a watched name that the file has lost while its bucket had no webhook.
 func (dp *Dispatcher) addLinks(ctx context.Context, notice *namespace.Notice) error {
-	if !dp.Cluster.Uses(formats.LinkEvents) {
-		return nil
-	}
 	var names []object.Spot
 	err := dp.Coord.InView(ctx, notice.Inode.Partition(), func(v *namespace.View) (err error) {
 		names, err = v.Hints(notice.Inode)

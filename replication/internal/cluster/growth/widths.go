@@ -11,7 +11,6 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -58,9 +57,6 @@ func (svc *Service) RetirementTask() jobs.Task {
 	return jobs.Task{First: retireInterval, Every: retireInterval, Retry: retireInterval, MaxRetry: maxRetirePause, Leads: svc.Coord.LeadsControl,
 		OnSuspend: func() { clear(uses[:]) }, // another leader may come further
 		Blocked:   svc.Cluster.WhyGCPaused, Step: func(ctx context.Context) (next time.Duration, failed error) {
-			if !svc.Cluster.Uses(formats.Growth) {
-				return 0, nil
-			}
 			next = retireInterval
 			for _, l := range svc.Cluster.State().Layouts {
 				if l.Width == object.DefaultScheme.Width() {

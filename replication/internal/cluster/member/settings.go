@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -71,7 +70,7 @@ func (m *Member) SettingsDigest() string { return SettingsDigest(m.State()) }
 // SettingsDigest hashes the versioning, encryption, webhook and quota settings, the read-only buckets
 // and the number of partitions, for comparison between nodes. s may be nil.
 func SettingsDigest(s *control.State) string {
-	quotas := s != nil && len(s.Quotas) > 0 && s.Floor.Has(formats.Tenants)
+	quotas := s != nil && len(s.Quotas) > 0
 	if s == nil || len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks)+len(s.ReadOnly) == 0 && !quotas && s.Announced == 0 {
 		return ""
 	}
@@ -125,12 +124,6 @@ func (m *Member) Webhook(root object.InodeID) *types.Webhook {
 // writes by inode ID must first report the file's name with Snapshot.
 func (m *Member) HasWebhookFor(i *object.Inode) bool {
 	return m.HasWebhooks() && i.Type == object.TypeRegular && m.Webhook(i.Home()) != nil
-}
-
-// WalksToBucket reports whether a tree walk must move an inode to a bucket, as it does until the
-// cluster keeps labels.
-func (m *Member) WalksToBucket(i *object.Inode, bucket object.InodeID) bool {
-	return i.CountsElsewhere(bucket) && !m.Uses(formats.Tenants)
 }
 
 // AwaitsRetention reports whether a file will get the default retention when it becomes a noncurrent

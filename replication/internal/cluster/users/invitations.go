@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -13,9 +12,6 @@ import (
 
 // ChangeInvitation creates, accepts or revokes an invitation, at this node's trusted time.
 func (svc *Service) ChangeInvitation(ctx context.Context, mut txn.Mutation, c control.ChangeInvitation) error {
-	if err := svc.Coord.Require(ctx, formats.Invitations); err != nil {
-		return err
-	}
 	c.Now = svc.trustedTime()
 	return svc.change(ctx, mut, "invitation", &control.Command{Invitation: &c})
 }

@@ -13,11 +13,7 @@ import (
 
 // SetLimits changes the limits of a user, of a provider's rules, or the default.
 func (svc *Service) SetLimits(ctx context.Context, mut txn.Mutation, c control.SetLimits) error {
-	const op = "set limits"
-	if err := svc.Coord.Require(ctx, c.Needs()); err != nil {
-		return object.WithOp(err, op, "", "")
-	}
-	return svc.change(ctx, mut, op, &control.Command{SetLimits: &c})
+	return svc.change(ctx, mut, "set limits", &control.Command{SetLimits: &c})
 }
 
 // QuotaEvaders returns who can create buckets without a quota of bytes although some bucket has a

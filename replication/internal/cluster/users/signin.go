@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -16,19 +15,6 @@ func (svc *Service) ChangeSignIn(ctx context.Context, mut txn.Mutation, c contro
 	const op = "sign-in settings"
 	if c.Settings != nil {
 		if err := c.Settings.Validate(); err != nil {
-			return object.WithOp(err, op, "", "")
-		}
-	}
-	if err := svc.Coord.Require(ctx, formats.SignIn); err != nil {
-		return object.WithOp(err, op, "", "")
-	}
-	if c.NewName != "" || c.Rule != nil && c.Rule.Arrived {
-		if err := svc.Coord.Require(ctx, formats.Standby); err != nil {
-			return object.WithOp(err, op, "", "")
-		}
-	}
-	if c.RevokeAll {
-		if err := svc.Coord.Require(ctx, formats.SessionReset); err != nil {
 			return object.WithOp(err, op, "", "")
 		}
 	}

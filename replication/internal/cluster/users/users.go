@@ -4,7 +4,6 @@ package users
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -43,40 +42,35 @@ func (svc *Service) newKey(id, secret string) control.AccessKey {
 
 // AddUser creates a user who may only create buckets. KindExists means that the name is taken.
 func (svc *Service) AddUser(ctx context.Context, mut txn.Mutation, name string) error {
-	return svc.change(ctx, mut, "add user", &control.Command{AddUser: &control.AddUser{Name: name, Dated: svc.Cluster.Uses(formats.Sites)}})
+	return svc.change(ctx, mut, "add user", &control.Command{AddUser: &control.AddUser{Name: name, Dated: true}})
 }
 
 // RemoveUser deletes a user with all its keys and grants. Unless forget is set, the cluster remembers that.
 func (svc *Service) RemoveUser(ctx context.Context, mut txn.Mutation, name string, forget bool) error {
-	return svc.change(ctx, mut, "remove user", &control.Command{RemoveUser: &control.RemoveUser{Name: name, Remember: svc.remembers() && !forget}})
+	return svc.change(ctx, mut, "remove user", &control.Command{RemoveUser: &control.RemoveUser{Name: name, Remember: !forget}})
 }
-
-func (svc *Service) remembers() bool { return svc.Cluster.Uses(formats.Standby) }
 
 // AddKey gives a user an access key, and atomically revokes the key replaces unless that is "". It
 // refuses a key that was removed, unless revive is set.
 func (svc *Service) AddKey(ctx context.Context, mut txn.Mutation, user, id, secret, replaces string, revive bool) error {
 	return svc.change(ctx, mut, "add key", &control.Command{AddKey: &control.AddKey{User: user, Key: svc.newKey(id, secret),
-		Instead: replaces, Remember: svc.remembers() && replaces != "", Revive: svc.remembers() && revive}})
+		Instead: replaces, Remember: replaces != "", Revive: revive}})
 }
 
 // RemoveKey revokes a user's access key. forget is as in RemoveUser.
 func (svc *Service) RemoveKey(ctx context.Context, mut txn.Mutation, user, id string, forget bool) error {
-	return svc.change(ctx, mut, "remove key", &control.Command{RemoveKey: &control.RemoveKey{User: user, ID: id, Remember: svc.remembers() && !forget}})
+	return svc.change(ctx, mut, "remove key", &control.Command{RemoveKey: &control.RemoveKey{User: user, ID: id, Remember: !forget}})
 }
 
 // ChangeUser renames, disables or enables a user.
 func (svc *Service) ChangeUser(ctx context.Context, mut txn.Mutation, c control.ChangeUser) error {
-	if err := svc.Coord.Require(ctx, formats.Standby); err != nil {
-		return err
-	}
 	return svc.change(ctx, mut, "change user", &control.Command{ChangeUser: &c})
 }
 
 // Remember adds another cluster's removals to this one's.
 func (svc *Service) Remember(ctx context.Context, mut txn.Mutation, list []control.Removal) error {
-	if err := svc.Coord.Require(ctx, formats.Standby); err != nil || len(list) == 0 {
-		return err
+	if len(list) == 0 {
+		return nil
 	}
 	return svc.Coord.Administer(ctx, mut, "remember removals", &control.Command{Remember: &control.Remember{Removals: list}})
 }
@@ -89,9 +83,6 @@ func (svc *Service) Grant(ctx context.Context, mut txn.Mutation, user string, bu
 
 // GrantMirror gives a user the mirror role, in place of any other.
 func (svc *Service) GrantMirror(ctx context.Context, mut txn.Mutation, user string, bucket object.InodeID) error {
-	if err := svc.Coord.Require(ctx, formats.Mirrors); err != nil {
-		return err
-	}
 	return svc.grant(ctx, mut, user, control.Grant{Bucket: bucket, Role: control.RoleRead, Mirror: true})
 }
 
@@ -116,7 +107,7 @@ func (svc *Service) markAtStandby(ctx context.Context, g *control.Grant, isGuest
 		return err
 	}
 	g.Standby = standby
-	return svc.Coord.Require(ctx, formats.Standby)
+	return nil
 }
 
 // Granting returns control.Users.Standby, or 0 once a promotion has begun: what that gives is the other

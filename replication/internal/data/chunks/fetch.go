@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -197,7 +198,7 @@ func (mgr *Manager) refuseOrphans(
 // fetch ensures that this node has an intact copy or shard of a live chunk. ok means that it does,
 // that the chunk was deleted, or that no good copy is left (lost). Otherwise the caller should
 // retry, but not at once if err is set.
-func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copies.Pacer) (ok, lost bool, err error) {
+func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *pace.Pacer) (ok, lost bool, err error) {
 	here, err := mgr.Store.Has(c.ID)
 	if err != nil { // may affect just one file or directory, so continue with the others
 		mgr.Background.LogFailure("looking for chunk "+c.ID.String(), err)

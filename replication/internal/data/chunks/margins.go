@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -100,12 +99,8 @@ func (m *margins) otherReplicaNodes(c namespace.ChunkRef) (nodes []placement.Nod
 	return nodes
 }
 
-// request returns the response of serveHas. A node that does not respond has nothing. Until an upgrade
-// is finished it sends no request, and each node has everything.
+// request returns the response of serveHas. A node that does not respond has nothing.
 func (m *margins) request(ctx context.Context, node placement.NodeID, ids []byte) []byte {
-	if !m.mgr.Cluster.Uses(formats.ManyDisks) {
-		return slices.Repeat([]byte{1}, len(ids)/object.ChunkIDSize)
-	}
 	m.mu.Lock()
 	paused := time.Since(m.failed[node]) < marginPause
 	m.mu.Unlock()

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -44,10 +44,10 @@ const (
 
 // Moves is a node's state for moving and repairing chunks. It is safe for concurrent use.
 type Moves struct {
-	Fetch  *copies.Pacer // paces transfers for moves
-	Repair *copies.Pacer // paces transfers of missing chunks
-	Read   *copies.Pacer // paces verification of local chunks
-	Scrub  *copies.Pacer // paces the scrub
+	Fetch  *pace.Pacer // paces transfers for moves
+	Repair *pace.Pacer // paces transfers of missing chunks
+	Read   *pace.Pacer // paces verification of local chunks
+	Scrub  *pace.Pacer // paces the scrub
 
 	epoch atomic.Uint64 // the epoch of the adopted placements
 
@@ -83,8 +83,8 @@ type Moves struct {
 }
 
 func (m *Moves) open(rate int64, page int) {
-	m.Fetch, m.Repair, m.Read = copies.NewPacer(rate), copies.NewPacer(rate), copies.NewPacer(ReadFactor*rate)
-	m.Scrub = copies.NewPacer(rate / ScrubRateDivisor)
+	m.Fetch, m.Repair, m.Read = pace.New(rate, 0), pace.New(rate, 0), pace.New(ReadFactor*rate, 0)
+	m.Scrub = pace.New(rate/ScrubRateDivisor, 0)
 	m.verified, m.page = map[control.GroupKey]bool{}, cmp.Or(page, pageChunks)
 	m.Compare, m.drop = wait.NewSignal(), wait.NewSignal()
 	m.dropsDue.Store(1) // the pass at startup

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -204,12 +203,12 @@ func (mgr *Manager) followDisks() (state comparedState, changed bool) {
 	return state, changed
 }
 
-// SaveWatermarks runs followDisks, and stores the result once the cluster's upgrade is finished.
+// SaveWatermarks runs followDisks, and stores the result.
 func (mgr *Manager) SaveWatermarks() {
 	mgr.watermarks.saving.Lock()
 	defer mgr.watermarks.saving.Unlock()
 	state, changed := mgr.followDisks()
-	if !changed || !mgr.Cluster.Uses(formats.ManyDisks) {
+	if !changed {
 		return
 	}
 	if !writeProgress(mgr, watermarksName, state) {

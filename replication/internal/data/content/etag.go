@@ -2,7 +2,6 @@ package content
 
 import (
 	"bytes"
-	"context"
 	"encoding/hex"
 	"io"
 	"sync"
@@ -19,8 +18,8 @@ const minHashedApart = 256 << 10
 // WithMD5 wraps the body of a write that could be a whole file, and returns a function that yields its
 // MD5 once it has been read. For an empty or large body the function yields "". A body in memory is in use
 // until the function has returned.
-func (store *Store) WithMD5(ctx context.Context, body io.Reader, size int64) (io.Reader, func() string) {
-	if size <= 0 || size > MaxHashed || !store.Coord.Unified(ctx) {
+func WithMD5(body io.Reader, size int64) (io.Reader, func() string) {
+	if size <= 0 || size > MaxHashed {
 		return body, func() string { return "" }
 	}
 	return HashMD5(body)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/fair"
+	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/internal/sse"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -41,7 +42,7 @@ type Deps struct {
 type Store struct {
 	Deps
 	// RewritePacer limits the bytes that are rewritten in the background.
-	RewritePacer *copies.Pacer
+	RewritePacer *pace.Pacer
 
 	uploads       *fair.Pool // of pieces
 	downloads     *readBudget
@@ -56,7 +57,7 @@ type Store struct {
 func New(d Deps, bufferMemory int64) *Store {
 	return &Store{
 		Deps:          d,
-		RewritePacer:  copies.NewPacer(DefaultRewriteRate),
+		RewritePacer:  pace.New(DefaultRewriteRate, 0),
 		uploads:       newUploadBudget(bufferMemory, d.ChunkSize),
 		downloads:     newReadBudget(),
 		fragmentation: fragmentation{files: cache.NewLRU[object.InodeID, smallWrites](10_000)},

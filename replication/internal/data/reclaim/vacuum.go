@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
@@ -142,9 +141,6 @@ func (vac *Vacuum) eachPage(ctx context.Context, id object.PartitionID, after ob
 
 // deletedBuckets returns the deleted buckets that a partition remembers, and whose labels no directory has.
 func (vac *Vacuum) deletedBuckets(ctx context.Context, id object.PartitionID) (deleted []object.InodeID, _ error) {
-	if !vac.Cluster.Uses(formats.ForgottenBuckets) {
-		return nil, nil
-	}
 	var remembered []object.InodeID
 	err := vac.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
 		remembered, err = v.RememberedBuckets()

@@ -3,7 +3,6 @@ package rewrite
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -35,21 +34,6 @@ func (rw *Rewriter) encryptQueued(ctx context.Context, id object.InodeID) error 
 	file, err := rw.Coord.GetAttr(ctx, id)
 	if err == nil && (file.SSE != nil || rw.Cluster.IsInEncryptedBucket(file)) { // once begun, it is completed
 		err = rw.Content.EncryptInPlace(ctx, id)
-	}
-	return types.IgnoreStale(err)
-}
-
-// encryptWhole is what a walk does before formats.EncryptionQueue. It leaves a file that is being written,
-// or cannot be read, to the next pass.
-func (rw *Rewriter) encryptWhole(ctx context.Context, w *namespace.Rewrite, o types.Object) error {
-	if w.Progress.Pass == maxWalkPasses || rw.Cluster.State().IsReadOnly(w.Bucket) {
-		return object.Errorf(object.KindVersion,
-			"%q has moved into an encrypted bucket, and is busy, damaged or read-only: it stays unencrypted until \"bucketdb cluster upgrade finish\"", o.Key)
-	}
-	w.Progress.Changed++
-	err := rw.Content.EncryptFile(ctx, txn.Mutation{}, o.Inode.ID)
-	if object.IsKind(err, object.KindConflict) || object.IsKind(err, object.KindCorrupt) {
-		return nil
 	}
 	return types.IgnoreStale(err)
 }

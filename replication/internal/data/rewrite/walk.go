@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -85,7 +84,7 @@ func (rw *Rewriter) saveProgress(ctx context.Context, w *namespace.Rewrite, done
 	return err
 }
 
-// walkStep corrects the scheme and owning bucket of the next page of names. It updates a directory
+// walkStep corrects the scheme of the next page of names. It updates a directory
 // before listing it, so that entries created later inherit the new values.
 func (rw *Rewriter) walkStep(ctx context.Context, w *namespace.Rewrite) (err error) {
 	encrypts := false
@@ -94,19 +93,18 @@ func (rw *Rewriter) walkStep(ctx context.Context, w *namespace.Rewrite) (err err
 			return err
 		}
 	}
-	progress, queues := &w.Progress, encrypts && rw.Cluster.Uses(formats.EncryptionQueue)
+	progress := &w.Progress
 	set := func(id object.PartitionID, batch schemeBatch) error {
 		_, err := rw.Coord.Apply(ctx, id, &namespace.Command{SetScheme: &namespace.SetScheme{
-			Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket, Encrypt: queues,
+			Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket, Encrypt: encrypts,
 		}})
 		return err
 	}
-	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !rw.Cluster.WalksToBucket(i, w.Bucket) }
 	page, err := rw.Listing.Scan(ctx, w.Dir, progress.After, walkPage, func(d *object.Inode) error {
 		if encrypts && d.Home() != w.Bucket { // mounts create unencrypted files in it until then
 			return object.Errorf(object.KindPrecondition, "the directory awaits its new label")
 		}
-		if progress.Seen++; upToDate(d) {
+		if progress.Seen++; d.Scheme == w.Scheme {
 			return nil
 		}
 		progress.Changed++
@@ -120,16 +118,10 @@ func (rw *Rewriter) walkStep(ctx context.Context, w *namespace.Rewrite) (err err
 		if o.Inode.IsDir() {
 			continue // updated by the callback above
 		}
-		plaintext := encrypts && content.IsUnencrypted(o.Inode)
-		if plaintext && !queues {
-			if err := rw.encryptWhole(ctx, w, o); err != nil {
-				return err
-			}
-		}
 		progress.Seen++
-		if !upToDate(o.Inode) {
+		if o.Inode.Scheme != w.Scheme {
 			progress.Changed++
-		} else if !plaintext || !queues {
+		} else if !encrypts || !content.IsUnencrypted(o.Inode) {
 			continue
 		}
 		id := o.Inode.ID.Partition()

@@ -14,7 +14,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -106,12 +105,9 @@ func (svc *Service) readRecord() (r record, _ error) {
 	return r, err
 }
 
-// save writes a record, unless the node may still return to 0.4.0. It logs its error. The caller
+// save writes a record. It logs its error. The caller
 // must hold job.changing.
 func (svc *Service) save(r record) error {
-	if !svc.Cluster.Uses(formats.Rules24) {
-		return nil
-	}
 	r.Version = recordVersion
 	b, err := encode(r)
 	if err == nil {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -30,10 +29,7 @@ const (
 // CreateForBackup takes a snapshot for a user's backup. It deletes that user's oldest one if they have
 // too many.
 func (svc *Service) CreateForBackup(ctx context.Context, mut txn.Mutation, bucket, name, user string) (types.Snapshot, error) {
-	s, err := svc.createNamed(ctx, mut, &creation{bucket: bucket, name: name, forBackup: true, user: user}, formats.History)
-	if object.IsKind(err, object.KindVersion) { // as a node without the feature fails
-		err = object.Errorf(object.KindNotSupported, "%v", err)
-	}
+	s, err := svc.createNamed(ctx, mut, &creation{bucket: bucket, name: name, forBackup: true, user: user})
 	return s, object.WithOp(err, "create snapshot", bucket, "")
 }
 

@@ -5,7 +5,6 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -60,9 +59,6 @@ func (svc *Service) compareAll(old *Tree, new state, s scope) *Comparison {
 // compare returns a comparison that visits only what has changed, if the partitions know that.
 func (svc *Service) compare(ctx context.Context, old *Tree, new state, s scope) (*Comparison, error) {
 	c, root, limit := svc.compareAll(old, new, s), old.info.Root, maxGuided
-	if !svc.Cluster.Uses(formats.Mirrors) {
-		return c, nil
-	}
 	if new.snapshotID() == 0 {
 		if err := svc.awaitAccepted(ctx, root); err != nil {
 			return nil, err

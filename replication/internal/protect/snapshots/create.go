@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -38,20 +37,17 @@ func errLimit() error { return object.Errorf(object.KindQuota, "%w: delete one f
 
 // Create takes a snapshot. An empty name stands for the time.
 func (svc *Service) Create(ctx context.Context, mut txn.Mutation, bucket, name string) (types.Snapshot, error) {
-	s, err := svc.createNamed(ctx, mut, &creation{bucket: bucket, name: name}, formats.Snapshots)
+	s, err := svc.createNamed(ctx, mut, &creation{bucket: bucket, name: name})
 	return s, object.WithOp(err, "create snapshot", bucket, "")
 }
 
 // createNamed runs a creation that a client has asked for.
-func (svc *Service) createNamed(ctx context.Context, mut txn.Mutation, c *creation, needs formats.Feature) (_ types.Snapshot, err error) {
+func (svc *Service) createNamed(ctx context.Context, mut txn.Mutation, c *creation) (_ types.Snapshot, err error) {
 	if err := checkName(c.name); err != nil && c.name != "" {
 		return types.Snapshot{}, err
 	}
 	c.Service = svc
 	if _, c.root, err = svc.Paths.Root(ctx, c.bucket); err != nil {
-		return types.Snapshot{}, err
-	}
-	if err := svc.Coord.Require(ctx, needs); err != nil {
 		return types.Snapshot{}, err
 	}
 	rec, err := c.run(ctx, mut)
@@ -183,7 +179,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 		return rec, err
 	}
 	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
-	wide := c.wide || base == 0 && !c.Cluster.Uses(formats.Tenants) // a freeze says if labels suffice
+	wide := c.wide // a freeze says if labels suffice
 	last := c.Coord.LastAnnounced()
 	if err := c.recall(ctx, ref, wide); err != nil {
 		return rec, err
@@ -209,12 +205,11 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	if err == nil && !wide && (walking || crossed) {
 		err = errCrossed
 	}
-	track := c.Cluster.Uses(formats.Mirrors)
 	thawErr := eachUpTo(last, func(id object.PartitionID) error {
 		if frozen[id].Index == 0 {
 			return nil
 		}
-		_, thawErr := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Thaw: &namespace.Thaw{Index: frozen[id].Index, Cut: err == nil, Track: track}})
+		_, thawErr := c.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Thaw: &namespace.Thaw{Index: frozen[id].Index, Cut: err == nil, Track: true}})
 		return thawErr
 	})
 	if err == nil {

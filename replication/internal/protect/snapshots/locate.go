@@ -242,11 +242,8 @@ func (s *search) remember(ctx context.Context) {
 }
 
 func (s *search) offer(ctx context.Context, p *place, ctime int64) {
-	at, partition := s.svc.Coord.Hint(p.parent.inode, strings.TrimSuffix(p.stored, "/")), p.inode.Partition()
-	if at == nil {
-		return
-	}
-	if s.hints[partition] = append(s.hints[partition], namespace.Hint{Inode: p.inode, At: *at, Ctime: ctime}); len(s.hints[partition]) == hintBatch {
+	at, partition := object.Spot{Dir: p.parent.inode, Name: strings.TrimSuffix(p.stored, "/")}, p.inode.Partition()
+	if s.hints[partition] = append(s.hints[partition], namespace.Hint{Inode: p.inode, At: at, Ctime: ctime}); len(s.hints[partition]) == hintBatch {
 		s.storeHints(ctx, partition)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -24,12 +23,9 @@ func (svc *Service) Recall(ctx context.Context, root object.InodeID) error {
 	return svc.recall(ctx, namespace.SnapshotRef{Bucket: root}, false)
 }
 
-// RecallBriefly is Recall for a change of the bucket's settings, which no mount may hold up for long. It does
-// nothing until mounts can queue any change.
-func (svc *Service) RecallBriefly(ctx context.Context, root object.InodeID) (err error) {
-	if svc.Cluster.Uses(formats.QueuedLog) {
-		_, err = svc.recallUntil(ctx, namespace.CutOp{Snapshot: namespace.SnapshotRef{Bucket: root}}, time.Now().Add(briefDrain))
-	}
+// RecallBriefly is Recall for a change of the bucket's settings, which no mount may hold up for long.
+func (svc *Service) RecallBriefly(ctx context.Context, root object.InodeID) error {
+	_, err := svc.recallUntil(ctx, namespace.CutOp{Snapshot: namespace.SnapshotRef{Bucket: root}}, time.Now().Add(briefDrain))
 	return err
 }
 

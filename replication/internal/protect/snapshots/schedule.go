@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -49,9 +48,6 @@ func (svc *Service) SetSchedule(ctx context.Context, mut txn.Mutation, bucket st
 		return err
 	}
 	_, root, err := svc.Paths.Root(ctx, bucket)
-	if err == nil {
-		err = svc.Coord.Require(ctx, formats.Snapshots)
-	}
 	if err == nil {
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 			return svc.Coord.Commit(ctx, mut, object.Control, &namespace.Command{Named: bucketNamed(bucket, root),

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
@@ -161,9 +160,6 @@ func (svc *Service) usage(ctx context.Context, root object.InodeID, withGarbage 
 // Delete removes a snapshot from the catalog. The leaders then drop its cuts.
 func (svc *Service) Delete(ctx context.Context, mut txn.Mutation, bucket, name string) error {
 	_, root, err := svc.Paths.Root(ctx, bucket)
-	if err == nil && !svc.Cluster.Uses(formats.Snapshots) {
-		_, err = svc.Open(ctx, bucket, name) // an older node must not get the entry
-	}
 	if err == nil {
 		err = svc.changeCatalog(ctx, mut, &namespace.CatalogOp{Bucket: root, Delete: &namespace.SnapshotRec{Name: name}})
 	}

@@ -7,7 +7,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -48,8 +47,8 @@ func (ed *Editor) ReplayedDir(ctx context.Context, r *namespace.Result, requeste
 // RemoveDir removes an empty directory and its name in one transaction. With ByName it returns ErrAgain
 // if another directory has taken the name.
 func (ed *Editor) RemoveDir(ctx context.Context, mut txn.Mutation, op namespace.DropDentry, via txn.Resolution) (*namespace.Result, error) {
-	parent, dir, ino, byName := op.Dir, ed.Coord.FragmentOf(op.Dir, op.Name), op.Inode, op.ByName
-	op.Dir, op.ByName = dir, byName && ed.Coord.Cluster.Uses(formats.RmdirByName)
+	dir, ino := ed.Coord.FragmentOf(op.Dir, op.Name), op.Inode
+	op.Dir = dir
 	drop := txn.Transaction{
 		Operations: []txn.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
 		Decider:    dir.Partition(),
@@ -65,11 +64,6 @@ func (ed *Editor) RemoveDir(ctx context.Context, mut txn.Mutation, op namespace.
 	if deleted, gerr := ed.Coord.IsGone(ctx, ino); gerr != nil || !deleted {
 		return r, err
 	}
-	if byName && !op.ByName { // the entry would store "no such directory" under the token
-		if e, err := ed.Paths.Entry(ctx, parent, op.Name, true, nil); err != nil || e != nil && e.Inode != ino {
-			return nil, cmp.Or(err, txn.Again(object.Errorf(object.KindConflict, "the directory was replaced concurrently")))
-		}
-	}
 	// Either a concurrent operation removed the name too, or the name is dangling. Then there is no
 	// inode to mark dead, and the name alone is dropped.
 	drop.Operations = []txn.Operation{{Partition: dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}}
@@ -78,9 +72,6 @@ func (ed *Editor) RemoveDir(ctx context.Context, mut txn.Mutation, op namespace.
 
 // inheritOwner gives an implicit directory the owner, the group and the default ACL of its parent.
 func (ed *Editor) inheritOwner(ctx context.Context, dir *object.Inode) error {
-	if !ed.Coord.Unified(ctx) {
-		return nil
-	}
 	parent, err := ed.Coord.GetAttr(ctx, dir.Parent)
 	if err == nil {
 		namespace.InheritOwner(dir, parent)
@@ -168,7 +159,7 @@ func (ed *Editor) MakeDir(
 	}
 	defer done()
 	op := namespace.MakeDir{
-		Birth: namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: ed.Coord.Hint(dir, name), ForRemoval: mut.ForRemoval},
+		Birth: namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: &object.Spot{Dir: dir, Name: name}, ForRemoval: mut.ForRemoval},
 		Name:  namespace.PutDentry{Dir: dir, Name: name, Type: object.TypeDirectory, Mount: mount, Admit: mut.Admit},
 	}
 	if dir != object.RootInode {
@@ -191,7 +182,7 @@ func (ed *Editor) commitDir(
 	if beside {
 		part = op.Name.Dir.Partition()
 	}
-	if beside && mut.Participants == nil && ed.Coord.Cluster.Uses(formats.LocalMkdir) {
+	if beside && mut.Participants == nil {
 		if r, err = ed.Coord.Commit(ctx, mut.Via(via), part, &namespace.Command{MakeDir: &op}); err == nil {
 			created = r.Inode
 		}

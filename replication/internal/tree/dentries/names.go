@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -13,23 +12,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// CountsVersion reports whether the link that mut adds or removes belongs in Inode.VersionLinks.
-func (ed *Editor) CountsVersion(mut txn.Mutation) bool {
-	return mut.InVersions && ed.Coord.Cluster.Uses(formats.QueuedConditions)
-}
-
 // Link adds a name for an existing inode. For a client, a file that remains only as a version is deleted.
 func (ed *Editor) Link(
 	ctx context.Context, mut txn.Mutation, ino, dir object.InodeID, name string, via txn.Resolution, mount bool,
 ) (*namespace.Result, error) {
 	dir = ed.Coord.FragmentOf(dir, name)
 	forClient := mount || !mut.InVersions && !txn.IsMirror(ctx)
-	version, named := ed.CountsVersion(mut), forClient && ed.Coord.Cluster.Uses(formats.NamedLinks)
-	if mount && !named {
-		if err := ed.checkNamed(ctx, ino); err != nil {
-			return nil, err
-		}
-	}
 	var w *witness
 	if forClient {
 		var err error
@@ -38,16 +26,16 @@ func (ed *Editor) Link(
 		}
 	}
 	if ino.Partition() == dir.Partition() && (w == nil || w.isBeside()) {
-		link := &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version, Named: named}
-		if named && w != nil {
+		link := &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: mut.InVersions, Named: forClient}
+		if w != nil {
 			link.Witness = &w.Named
 		}
 		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{LinkHere: link})
 	}
 	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
-	raise := namespace.Raise{Inode: ino, Version: version, Named: named}
-	if !version {
-		raise.Hint = ed.Coord.Hint(dir, name)
+	raise := namespace.Raise{Inode: ino, Version: mut.InVersions, Named: forClient}
+	if !mut.InVersions {
+		raise.Hint = &object.Spot{Dir: dir, Name: name}
 	}
 	r, err := ed.linkRemote(ctx, mut, raise, put, w, via)
 	if r != nil && r.Crosses {
@@ -55,15 +43,6 @@ func (ed *Editor) Link(
 		return ed.linkRemote(ctx, mut, raise, put, w, via)
 	}
 	return r, err
-}
-
-// checkNamed stands in for namespace.LinkHere.Named during an upgrade. It misses a concurrent removal.
-func (ed *Editor) checkNamed(ctx context.Context, ino object.InodeID) error {
-	file, err := ed.Coord.GetAttr(ctx, ino)
-	if err == nil && namespace.IsOnlyVersion(file) {
-		return object.Errorf(object.KindStale, "the file was deleted")
-	}
-	return types.IgnoreStale(err) // the entry refuses that itself
 }
 
 // linkRemote is Link as a transaction, which it needs unless the inode and both names are in one

@@ -3,7 +3,6 @@ package files
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -22,9 +21,6 @@ func (svc *Service) Draft(ctx context.Context, mut txn.Mutation, ino object.Inod
 
 // draft is Draft. exempt says that no limit on files refuses it.
 func (svc *Service) draft(ctx context.Context, mut txn.Mutation, ino object.InodeID, exempt bool) (*object.Inode, error) {
-	if err := svc.Coord.Require(ctx, formats.Drafts); err != nil {
-		return nil, err
-	}
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 		return nil, err
 	}
@@ -55,9 +51,6 @@ func (svc *Service) Discard(ctx context.Context, mut txn.Mutation, ino, draft ob
 func (svc *Service) endDraft(
 	ctx context.Context, mut txn.Mutation, c *namespace.Publish,
 ) (file *object.Inode, steps []uint64, err error) {
-	if err := svc.Coord.Require(ctx, formats.Drafts); err != nil {
-		return nil, nil, err
-	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // each step has a deadline and makes progress
 	defer cancel()
 	defer context.AfterFunc(svc.Background.Context(), cancel)()

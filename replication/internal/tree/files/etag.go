@@ -39,7 +39,7 @@ func hasMD5ETag(i *object.Inode) bool {
 
 // hashDraft sets the ETag of a Publish whose draft replaces all of a small file.
 func (svc *Service) hashDraft(ctx context.Context, c *namespace.Publish) error {
-	if c.Discard || c.Size > max(content.MaxHashed, svc.ChunkSize) || !svc.Coord.Unified(ctx) {
+	if c.Discard || c.Size > max(content.MaxHashed, svc.ChunkSize) {
 		return nil
 	}
 	if c.Cut == nil || *c.Cut != 0 {

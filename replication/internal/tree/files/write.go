@@ -97,7 +97,7 @@ func (svc *Service) CopyRange(
 	}
 	sp := &namespace.Splice{Inode: dst, Offset: dstOff, Length: end - srcOff, Grow: true, Content: types.NewContentID(),
 		Extents: exts, Existing: true}
-	if srcOff == 0 && dstOff == 0 && end == r.Inode().Size && svc.Coord.Unified(ctx) {
+	if srcOff == 0 && dstOff == 0 && end == r.Inode().Size {
 		if sp.ETag, err = svc.md5Of(ctx, r); err != nil {
 			return nil, 0, err
 		}

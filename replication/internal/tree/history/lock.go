@@ -3,7 +3,6 @@ package history
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -21,9 +20,7 @@ func (svc *Service) SetObjectLock(ctx context.Context, mut txn.Mutation, bucket,
 			return err
 		}
 		lock := &namespace.SetAttr{Inode: o.Inode.ID, Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}
-		if svc.Cluster.Uses(formats.VersionEdits) {
-			lock.Cond.Btime = o.Inode.Btime
-		}
+		lock.Cond.Btime = o.Inode.Btime
 		s := pipeline.Step{Change: &pipeline.Change{Inode: lock.Inode, SetAttr: lock}}
 		if s.Location, err = svc.locateVersion(ctx, o, id); err != nil {
 			return err

@@ -6,7 +6,6 @@ import (
 	"io"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
@@ -63,9 +62,6 @@ func (svc *Service) shareWithSuccessor(ctx context.Context, bucket string, in ty
 func (svc *Service) importStep(
 	ctx context.Context, bucket string, in types.NewVersion, body io.Reader,
 ) (s pipeline.Step, v *control.Versioning, err error) {
-	if err := svc.Coord.Require(ctx, formats.History); err != nil {
-		return s, nil, err
-	}
 	node, suffix, err := svc.importedInode(in)
 	if err == nil {
 		err = svc.Coord.ConfirmSettings(ctx)

@@ -3,7 +3,6 @@ package history
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -19,11 +18,7 @@ import (
 // A copy that the version hides gets the change too: no listing shows it, but its ID can be read.
 func (svc *Service) SetXattr(ctx context.Context, mut txn.Mutation, bucket, key, id, name string, value []byte) error {
 	switch name {
-	case object.XattrTags, namespace.XattrS3ACL:
-	case object.XattrOrigin:
-		if err := svc.Coord.Require(ctx, formats.History); err != nil {
-			return err
-		}
+	case object.XattrTags, namespace.XattrS3ACL, object.XattrOrigin:
 	default:
 		return object.Errorf(object.KindInvalid, "only the tags, the S3 ACL and the origin of a version can be changed, not %q", name)
 	}

@@ -66,7 +66,7 @@ func (svc *Service) completeUpload(
 	for _, f := range seal {
 		f(&node)
 	}
-	put := svc.Objects.NewPut(ctx, node, c, given)
+	put := objects.NewPut(node, c, given)
 	mut.Event = webhooks.EventComplete
 	ino, err := svc.Objects.Store(ctx, mut, bucket, key, &put, &pipeline.Body{Near: part, Parts: true, Counted: countedUsage(rec, sources),
 		Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {

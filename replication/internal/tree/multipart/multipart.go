@@ -91,11 +91,9 @@ func (svc *Service) createUpload(
 		return uploadOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	id := types.RandomID()
-	node := svc.Objects.NewInode(ctx, o, &content.Received{Cipher: c})
+	node := svc.Objects.NewInode(o, &content.Received{Cipher: c})
 	given := objects.ExplicitIn(o)
-	if svc.Coord.Unified(ctx) {
-		given.RecordOwner(&node)
-	}
+	given.RecordOwner(&node)
 	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: svc.Coord.Cluster.Now().UnixNano(), Node: node,
 		Inherit: !given.Mode}
 	g := quota.Growth{In: p.Bucket, Partition: part, Usage: namespace.Usage{UnfinishedInodes: 1}}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
@@ -102,14 +101,14 @@ func (svc *Service) copyObject(
 	if node.IsDir() {
 		return svc.putDirKey(ctx, mut, newBucket, newKey, types.PutOptions{Meta: node.Meta, Cond: o.Cond})
 	}
-	put := svc.newCopyPut(ctx, node, o, sameKey)
+	put := newCopyPut(node, o, sameKey)
 	if reencryption != nil {
 		data, stop := content.Stream(ctx, r)
 		defer stop()
 		return svc.Store(ctx, mut, newBucket, newKey, &put, &pipeline.Body{Data: content.Unhashed(data), Size: src.Size, Limit: object.MaxFileSize,
 			Reencryption: reencryption, Describe: func(*content.Received) {}}) // it keeps the ETag of its source
 	}
-	if sameKey && o.Version == "" && svc.Cluster.Uses(formats.UnifiedRules) {
+	if sameKey && o.Version == "" {
 		put.Origin = &namespace.Origin{Inode: src.ID, Content: src.Content}
 	}
 	return svc.Store(ctx, mut, newBucket, newKey, &put, svc.sharing(r))

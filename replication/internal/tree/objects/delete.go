@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -25,25 +24,10 @@ func (svc *Service) Delete(ctx context.Context, mut txn.Mutation, bucket, key st
 func (svc *Service) DeleteWithMarker(
 	ctx context.Context, mut txn.Mutation, bucket, key string, c types.Conditions,
 ) (marker string, err error) {
-	atomic := svc.Cluster.Uses(formats.VersionEdits)
-	switch marker, err = svc.delete(ctx, mut, bucket, key, c, true); {
-	case marker != "" || err != nil && (!object.IsKind(err, object.KindNotFound) || len(c.IfMatch) > 0):
+	if marker, err = svc.delete(ctx, mut, bucket, key, c, true); marker != "" || err != nil {
 		return marker, err
-	case !atomic:
-	case err != nil:
-		return "", err
-	default: // it was replayed, or the bucket has no versions
-		return svc.Versions.LatestMarker(ctx, bucket, key), nil
 	}
-	marker, merr := svc.Versions.AddDeleteMarker(ctx, mut, bucket, key, err == nil)
-	if err == nil && (object.IsKind(merr, object.KindReadOnly) || object.IsKind(merr, object.KindNoSpace)) {
-		// A refusal would say that the object still exists. Listings imply a marker.
-		return svc.Versions.LatestMarker(ctx, bucket, key), nil
-	}
-	if merr != nil || marker != "" {
-		err = merr
-	}
-	return marker, err
+	return svc.Versions.LatestMarker(ctx, bucket, key), nil // it was replayed, or the bucket has no versions
 }
 
 // delete implements Delete. marks and marker are as in package pipeline.

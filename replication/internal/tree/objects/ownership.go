@@ -37,7 +37,7 @@ func (e Explicit) override(stated namespace.POSIXMetadata, node *object.Inode) n
 }
 
 // attrExplicitOwner lists which of "uid" and "gid" were set when an upload began. It appears only
-// in upload records, from protocol 8 on.
+// in upload records.
 const attrExplicitOwner = "trusted.bucketdb.explicit-owner"
 
 // RecordOwner records in an upload's inode which of UID and GID were set explicitly.
@@ -69,11 +69,8 @@ func UploadInode(rec *namespace.UploadRec) (object.Inode, Explicit) {
 
 // NewPut returns the command that stores an object, without location and body. Explicit attributes
 // of node take precedence over those in its user metadata.
-func (svc *Service) NewPut(ctx context.Context, node object.Inode, c types.Conditions, given Explicit) namespace.Put {
-	put := namespace.Put{Node: node, Cond: types.LogConditions(c), Inherit: !given.Mode}
-	if !svc.Coord.Unified(ctx) {
-		return put
-	}
+func NewPut(node object.Inode, c types.Conditions, given Explicit) namespace.Put {
+	put := namespace.Put{Node: node, Cond: types.LogConditions(c)}
 	stated := given.override(namespace.ParsePOSIXMetadata(node.Meta, false), &node)
 	if stated.Mtime != nil {
 		put.Node.Mtime = *stated.Mtime
@@ -84,8 +81,8 @@ func (svc *Service) NewPut(ctx context.Context, node object.Inode, c types.Condi
 
 // newCopyPut is NewPut for a copy, whose node has the source's attributes. A copy to another key is
 // owned like a new object; a copy onto its own key keeps its owner.
-func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.CopyOptions, sameKey bool) namespace.Put {
-	if !svc.Coord.Unified(ctx) || sameKey && !o.Replace {
+func newCopyPut(node object.Inode, o types.CopyOptions, sameKey bool) namespace.Put {
+	if sameKey && !o.Replace {
 		return namespace.Put{Node: node, Cond: types.LogConditions(o.Cond)}
 	}
 	node.Mode &= 0o1777
@@ -93,7 +90,7 @@ func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.C
 	delete(node.Xattrs, object.XattrCapability)
 	uid, gid := node.UID, node.GID
 	node.UID, node.GID = 0, 0
-	put := svc.NewPut(ctx, node, o.Cond, Explicit{})
+	put := NewPut(node, o.Cond, Explicit{})
 	if sameKey {
 		put.Node.UID, put.Node.GID, put.Inherit, put.Ownership.Inherited = uid, gid, false, true
 	}
@@ -105,7 +102,7 @@ func (svc *Service) newCopyPut(ctx context.Context, node object.Inode, o types.C
 func (svc *Service) applyDirAttributes(ctx context.Context, a *namespace.SetAttr, o types.PutOptions) error {
 	given := object.Inode{Mode: o.Mode & 0o7777, UID: o.UID, GID: o.GID, Mtime: o.Mtime.UnixNano()}
 	stated := ExplicitIn(o).override(namespace.ParsePOSIXMetadata(o.Meta, true), &given)
-	if stated == (namespace.POSIXMetadata{}) || !svc.Coord.Unified(ctx) {
+	if stated == (namespace.POSIXMetadata{}) {
 		return nil
 	}
 	a.UID, a.GID, a.Mtime = stated.UID, stated.GID, stated.Mtime

@@ -64,7 +64,7 @@ func (svc *Service) putObject(
 	}
 	put := &namespace.Put{}
 	return svc.Store(ctx, mut, bucket, key, put, &pipeline.Body{Data: body, Size: o.Size, Limit: svc.MaxObjectSize, Encryption: o.Encryption,
-		Describe: func(rc *content.Received) { *put = svc.NewPut(ctx, svc.NewInode(ctx, o, rc), o.Cond, ExplicitIn(o)) }})
+		Describe: func(rc *content.Received) { *put = NewPut(svc.NewInode(o, rc), o.Cond, ExplicitIn(o)) }})
 }
 
 // checkEmpty reads the body of a directory's PUT.
@@ -88,15 +88,15 @@ func (svc *Service) putSymlink(ctx context.Context, mut txn.Mutation, bucket, ke
 	if strings.HasSuffix(key, "/") || len(o.Symlink) > object.MaxSymlink || strings.Contains(o.Symlink, "\x00") {
 		return nil, object.Errorf(object.KindInvalid, "a symbolic link needs a key that does not end in \"/\", and a target of up to %d bytes without NUL", object.MaxSymlink)
 	}
-	node := svc.NewInode(ctx, o, &content.Received{})
+	node := svc.NewInode(o, &content.Received{})
 	node.Type, node.Target, node.Mode, node.Size = object.TypeSymlink, o.Symlink, 0o777, int64(len(o.Symlink))
-	put := svc.NewPut(ctx, node, o.Cond, ExplicitIn(o))
+	put := NewPut(node, o.Cond, ExplicitIn(o))
 	put.Body = namespace.Body{Size: node.Size, Inline: []byte(o.Symlink)}
 	return svc.Store(ctx, mut, bucket, key, &put, nil)
 }
 
 // NewInode returns the inode record of a new object.
-func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *content.Received) object.Inode {
+func (svc *Service) NewInode(o types.PutOptions, rc *content.Received) object.Inode {
 	mode := o.Mode
 	if !ExplicitIn(o).Mode {
 		mode = 0o644
@@ -106,7 +106,7 @@ func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *conten
 	node.SSE = rc.Cipher.SSE()
 	if !o.Mtime.IsZero() {
 		node.Mtime = o.Mtime.UnixNano()
-		if o.ETag != "" && svc.Coord.Unified(ctx) { // an import keeps both validators of its source
+		if o.ETag != "" { // an import keeps both validators of its source
 			node.Modified = node.Mtime
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -61,7 +60,7 @@ func fillNoting(ctx context.Context, co *txn.Coordinator, claims *txn.Claims, v 
 
 // fillFromLeader reads inodes of a partition without a local replica. It reports false if a view has to.
 func (res *Resolver) fillFromLeader(ctx context.Context, id object.PartitionID, entries []object.DirEntry) bool {
-	if p, err := res.Coord.Partition(id); err != nil || p.Local() != nil || !res.Cluster.Uses(formats.SplitDelegations) {
+	if p, err := res.Coord.Partition(id); err != nil || p.Local() != nil {
 		return false
 	}
 	leader, known := res.Coord.Access.Leader(id)

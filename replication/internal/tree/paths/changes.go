@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -89,8 +88,7 @@ func (res *Resolver) LocateForChange(ctx context.Context, bucket, key string) (L
 // locateUnconfirmed returns where a key was last resolved, unless that is likely to be outdated or
 // the change involves more than the key's directory.
 func (res *Resolver) locateUnconfirmed(at dirPath, key string, settled uint64) (p Location, ok bool) {
-	// An older node does not wait out the settings lease, and counts on a read for each change.
-	if settled == 0 || !res.Cluster.Uses(formats.PagedChunks) {
+	if settled == 0 {
 		return p, false
 	}
 	chain, ok := res.chains.Get(at)

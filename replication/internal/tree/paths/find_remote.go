@@ -6,7 +6,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -61,7 +60,7 @@ func (res *Resolver) findInPartition(ctx context.Context, req *findRequest) find
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
 	id := req.Dir.Partition()
-	if p, err := res.Coord.Partition(id); err != nil || p.Local() != nil || !res.Cluster.Uses(formats.Splits) {
+	if p, err := res.Coord.Partition(id); err != nil || p.Local() != nil {
 		return res.findInView(ctx, req)
 	}
 	var resp findResponse

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/fair"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -105,7 +104,7 @@ func (p *Pipeline) DeleteKeys(ctx context.Context, mut txn.Mutation, bucket stri
 // nothing. With byKey the items have no inodes, and are as for DeleteKeys.
 func (p *Pipeline) deleteInBulk(ctx context.Context, mut txn.Mutation, bucket string, list []types.Listed, byKey bool) ([]types.BulkOutcome, error) {
 	outcomes := make([]types.BulkOutcome, len(list))
-	if err := p.Coord.ConfirmSettings(ctx); err != nil || !p.Cluster.Uses(formats.VersionEdits) {
+	if err := p.Coord.ConfirmSettings(ctx); err != nil {
 		return outcomes, err
 	}
 	groups, err := p.newBulkReader(bucket, mut.BypassGovernance, byKey).read(ctx, list)

@@ -175,7 +175,7 @@ func (r *bulkReader) readVersion(ctx context.Context, item types.Listed, d *dele
 		}
 	}
 	earliest := r.Cluster.Earliest().UnixNano()
-	pl, err := rules{now: r.Cluster.Now().UnixNano(), earliest: earliest, atomic: true}.planPurge(h)
+	pl, err := rules{now: r.Cluster.Now().UnixNano(), earliest: earliest}.planPurge(h)
 	if err != nil || !pl.onlyDropsTarget() || h.target.file.Retain.Holds(earliest, r.bypass) { // the entry decides, but for all
 		return err
 	}

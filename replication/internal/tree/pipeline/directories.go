@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -46,7 +45,7 @@ func (p *Pipeline) planDir(ctx context.Context, mut txn.Mutation, l *paths.Locat
 	if dir == nil {
 		t.departure, t.wasDir, t.arrival = unlinked, true, vacated
 	}
-	mut.Notices = rules{atomic: p.Cluster.Uses(formats.VersionEdits)}.plan(&t).events
+	mut.Notices = rules{}.plan(&t).events
 	return mut
 }
 
@@ -155,11 +154,10 @@ func (p *Pipeline) rmdirBatch(ctx context.Context, mut txn.Mutation, op namespac
 	if op.Inode.Partition() != op.Dir.Partition() || p.Coord.KnownSplit(op.Inode) != nil || mut.Call != nil {
 		return nil
 	}
-	op.ByName = op.ByName && p.Cluster.Uses(formats.RmdirByName)
 	b := &namespace.Batch{Steps: []namespace.Step{{Rmdir: &op}}}
 	switch {
-	case !mut.Token.Session.IsZero() && !p.Coord.Holder(ctx).IsZero() && p.Cluster.Uses(formats.PagedChunks):
-	case op.Dir != object.RootInode && p.Cluster.Uses(formats.LocalMkdir):
+	case !mut.Token.Session.IsZero() && !p.Coord.Holder(ctx).IsZero():
+	case op.Dir != object.RootInode:
 		b.Single = true
 	default:
 		return nil

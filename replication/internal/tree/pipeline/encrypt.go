@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -16,7 +15,7 @@ import (
 // unencryptedArrivals returns the files that a rename or a link by key has to encrypt for their new bucket.
 // A mount's call must not take that long, so it is refused in the way that makes mv copy.
 func (p *Pipeline) unencryptedArrivals(ctx context.Context, s *Step) (files []object.InodeID, _ error) {
-	if s.Link == nil && s.Rename == nil || !p.Cluster.Uses(formats.EncryptedArrivals) {
+	if s.Link == nil && s.Rename == nil {
 		return nil, nil
 	}
 	if err := p.Coord.ConfirmSettingsIn(ctx, s.spot().Dir.Partition()); err != nil || !p.Cluster.State().Encrypts(0) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
@@ -177,11 +176,6 @@ func (a *attempt) saveVersion(
 			return nil, err
 		}
 	}
-	done, err := a.Versions.ChargeCopy(ctx, l, saved)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
 	if _, err := a.Attempt(ctx, txn.Mutation{}, Step{Revise: &Revise{Inode: ino, Version: saved.Version}, Location: l}); err != nil {
 		return nil, err
 	}
@@ -210,13 +204,13 @@ func (a *attempt) proposeRevision(ctx context.Context, mut txn.Mutation, pl *req
 			return nil, replanIfOvertaken(err)
 		}
 	}
-	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: a.Cluster.Uses(formats.Tenants)}
-	if s.SetAttr.Unlocked = pl.atomic && n.versioning.Locks; n.versioning.MountRetention { // an old file may lack the hint
-		s.SetAttr.Hint, s.SetAttr.AwaitChange = a.Coord.Hint(n.at.Dir, n.at.Name), s.Revise.Imminent
+	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: true}
+	if s.SetAttr.Unlocked = n.versioning.Locks; n.versioning.MountRetention { // an old file may lack the hint
+		s.SetAttr.Hint, s.SetAttr.AwaitChange = new(n.at), s.Revise.Imminent
 	}
 	if s.SetAttr.Cond.Version = s.Revise.Version; n.saved == "" { // it relies on an earlier copy
 		s.SetAttr.Cond.Version = cmp.Or(s.Revise.Version, n.file.Version)
-	} else if pl.atomic {
+	} else {
 		g := a.growth(n.at.Dir, nil, 0)
 		g.Partition, g.Accepted = n.named.Partition(), s.Revise.Accepted
 		spending, done, err := a.Quota.Spend(ctx, mut, g)
@@ -226,12 +220,9 @@ func (a *attempt) proposeRevision(ctx context.Context, mut txn.Mutation, pl *req
 		defer done()
 		mut = spending
 	}
-	switch s.local = s.local && (n.inEntry || n.saved == ""); {
-	case s.local:
+	if s.local = s.local && (n.inEntry || n.saved == ""); s.local {
 		r, err = a.proposeBatch(ctx, mut, pl, others)
-	case !pl.atomic:
-		r, err = a.Coord.Apply(ctx, n.named.Partition(), &namespace.Command{SetAttr: s.SetAttr})
-	default:
+	} else {
 		stay := namespace.Half{Stay: &namespace.Named{Dir: n.at.Dir, Name: n.at.Name, Inode: n.named}}
 		r, err = a.Coord.Transact(ctx, others.enlist(mut), txn.Transaction{
 			Operations: []txn.Operation{{Partition: pl.partition, Do: stay}}, Decider: n.named.Partition(), Via: s.via(),

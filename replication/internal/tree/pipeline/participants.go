@@ -24,7 +24,7 @@ func (p *participants) enlist(mut txn.Mutation) txn.Mutation {
 	for i := range p.plan.steps {
 		s := &p.plan.steps[i]
 		for j := range s.names {
-			if n := &s.names[j]; p.plan.atomic && (n.copyApart != nil || !n.inEntry && (n.saved != "" || n.marker != "") || p.rebirth(s, j) != nil || p.mustBeUnlocked(s, n)) {
+			if n := &s.names[j]; n.copyApart != nil || !n.inEntry && (n.saved != "" || n.marker != "") || p.rebirth(s, j) != nil || p.mustBeUnlocked(s, n) {
 				mut.Participants = p.operations
 			}
 		}

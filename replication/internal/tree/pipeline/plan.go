@@ -99,9 +99,9 @@ type effects struct {
 type rules struct {
 	now      int64 // for stamps
 	earliest int64 // for the end of object locks
-	// atomic means that versions are committed with their change. Otherwise there are no markers, and only
-	// provisional copies, because a failure would leave them behind.
-	atomic bool
+	// movesDirectory marks the rename of a directory. Its commit edits no versions, so a file that it exchanges
+	// with the directory is not saved.
+	movesDirectory bool
 }
 
 func (r rules) plan(t *transition) (e effects) {
@@ -125,14 +125,14 @@ const temporaryFor = 10 * time.Second
 // isTemporary reports whether a rename takes a file from the name under which a program has prepared it.
 // A second write would have left a version there.
 func (r rules) isTemporary(t *transition) bool {
-	return r.atomic && t.departure == renamed && !t.crosses && t.file != nil && t.latest == nil &&
+	return t.departure == renamed && !t.crosses && t.file != nil && t.latest == nil &&
 		t.versioning.Enabled() && !member.IsNullVersion(t.versioning, t.file) &&
 		(t.displaces || r.now-t.file.LastModified() <= int64(temporaryFor))
 }
 
 // isRecorded reports whether a departure enters the history of its key.
 func (r rules) isRecorded(t *transition) bool {
-	return !t.wasDir && (t.departure == unlinked || t.departure != stays && r.atomic && !r.isTemporary(t))
+	return !t.wasDir && t.departure != stays && !r.movesDirectory && !r.isTemporary(t)
 }
 
 // maxRetentionDoubt bounds what a doubted date can add to a default retention that nobody can shorten.
@@ -172,7 +172,7 @@ func (r rules) planVersion(t *transition, e *effects) {
 	}
 	r.save(t, e)
 	// A program that still has the file open must be able to write it, although its version is locked.
-	e.copied = r.atomic && (t.departure != unlinked || file.Nlink > 1 || e.attrs.Retain != nil && !file.Retain.Holds(r.earliest, false))
+	e.copied = t.departure != unlinked || file.Nlink > 1 || e.attrs.Retain != nil && !file.Retain.Holds(r.earliest, false)
 }
 
 // planRevision keeps the content of a file that is about to change in place.
@@ -191,9 +191,8 @@ func (r rules) planRevision(t *transition) (e effects) {
 		}
 	}
 	// Suspended versioning does not save the null version again. The change may never come, so that must not
-	// cost the key's earlier one, or the version that the file is under another key. An earlier release would
-	// hide the copy behind it.
-	null := !v.Enabled() && file.Nlink == 1 && t.null == nil && r.atomic
+	// cost the key's earlier one, or the version that the file is under another key.
+	null := !v.Enabled() && file.Nlink == 1 && t.null == nil
 	after := newest(t, &e)
 	e.birth = &namespace.Reborn{After: after, Btime: max(r.now, after+1), Null: null}
 	return e
@@ -203,7 +202,7 @@ func (r rules) planRevision(t *transition) (e effects) {
 func (r rules) save(t *transition, e *effects) {
 	file, v, taken := t.file, t.versioning, t.namesake != 0
 	if member.IsNullVersion(v, file) && t.null != nil {
-		if r.atomic && t.null.IsMarker() {
+		if t.null.IsMarker() {
 			e.supersede(t.null)
 		} else {
 			taken = true
@@ -212,7 +211,7 @@ func (r rules) save(t *transition, e *effects) {
 	if e.saved = versions.NameOf(v, file); taken {
 		e.saved = versions.FormatName(max(file.Btime, t.latest.Btime+1), versions.KindNumbered)
 	}
-	if r.atomic && t.imported == nil && t.latest != nil && t.latest.IsMarker() && t.latest.Name < e.saved {
+	if t.imported == nil && t.latest != nil && t.latest.IsMarker() && t.latest.Name < e.saved {
 		e.supersede(t.latest) // the file came later, by a link or with its directory, and has hidden it since
 	}
 	if member.AwaitsRetention(v, file) {
@@ -227,7 +226,7 @@ func (r rules) save(t *transition, e *effects) {
 // planMarker dates the end of a key that has versions. Only S3's own deletion stores a marker that hides
 // nothing, or that costs the null version its data.
 func (r rules) planMarker(t *transition, e *effects) {
-	if !r.atomic || t.arrival != vacated || !r.isRecorded(t) || e.saved == "" && t.latest == nil && !t.marks {
+	if t.arrival != vacated || !r.isRecorded(t) || e.saved == "" && t.latest == nil && !t.marks {
 		return
 	}
 	kind := byte(versions.KindMarker)

@@ -98,67 +98,71 @@ func TestPlan(t *testing.T) {
 		in   settings
 		has  *object.Inode
 		past history
-		// upgrading is the plan until an upgrade is finished.
-		want, upgrading string
+		want string
 	}{
-		{"no settings", put, settings{}, nil, none, "", ""},
-		{"overwrite", put, enabled, bornAt(50), none, "link v50, born 100", "link v50, born 100"},
-		{"clock behind", create, enabled, nil, only(200, 'd'), "born 200+", "born 200+"},
-		{"removal", unlink, enabled, bornAt(200), none, "link v200, marker d200+", "link v200"},
-		{"one of two links", unlink, enabled, bornAt(50, twoLinks), none, "copy v50, marker d100", "link v50"},
-		{"ID taken", unlink, enabled, bornAt(50), history{latest: only(60, 'v').latest, namesake: 9}, "link v60+, marker d100", "link v60+"},
-		{"linked already", unlink, enabled, bornAt(50), history{latest: only(50, 'v').latest, namesake: 7}, "marker d100", ""},
-		{"linked by a rival", unlink, enabled, bornAt(50), history{latest: only(50, 'v').latest, namesake: 7, overtaken: true}, "link v50+, marker d100", "link v50+"},
-		{"second null", unlink, enabled, bornAt(50, null), only(5, 'n'), "link v50, marker d100", "link v50"},
-		{"hidden marker", unlink, enabled, bornAt(50), only(60, 'd'), "link v50, marker d100, drop d60", "link v50"},
+		{"no settings", put, settings{}, nil, none, ""},
+		{"overwrite", put, enabled, bornAt(50), none, "link v50, born 100"},
+		{"clock behind", create, enabled, nil, only(200, 'd'), "born 200+"},
+		{"removal", unlink, enabled, bornAt(200), none, "link v200, marker d200+"},
+		{"one of two links", unlink, enabled, bornAt(50, twoLinks), none, "copy v50, marker d100"},
+		{"ID taken", unlink, enabled, bornAt(50), history{latest: only(60, 'v').latest, namesake: 9}, "link v60+, marker d100"},
+		{"linked already", unlink, enabled, bornAt(50), history{latest: only(50, 'v').latest, namesake: 7}, "marker d100"},
+		{"linked by a rival", unlink, enabled, bornAt(50), history{latest: only(50, 'v').latest, namesake: 7, overtaken: true}, "link v50+, marker d100"},
+		{"second null", unlink, enabled, bornAt(50, null), only(5, 'n'), "link v50, marker d100"},
+		{"hidden marker", unlink, enabled, bornAt(50), only(60, 'd'), "link v50, marker d100, drop d60"},
 
-		{"rename", leave, enabled, bornAt(89), none, "copy v89, marker d100", ""},
-		{"prompt rename", leave, enabled, bornAt(90), none, "", ""},
-		{"replacing rename", replace, enabled, bornAt(50), none, "", ""},
-		{"rename with versions", replace, enabled, bornAt(99), only(98, 'v'), "copy v99, marker d100", ""},
-		{"rename from before versioning", replace, enabled, bornAt(5), none, "copy n5, marker d100", ""},
-		{"rename out of the bucket", emigrate, enabled, bornAt(99), none, "copy v99, marker d100", ""},
-		{"exchange", exchange, enabled, bornAt(99), none, "copy v99, born 100", "born 100"},
+		{"rename", leave, enabled, bornAt(89), none, "copy v89, marker d100"},
+		{"prompt rename", leave, enabled, bornAt(90), none, ""},
+		{"replacing rename", replace, enabled, bornAt(50), none, ""},
+		{"rename with versions", replace, enabled, bornAt(99), only(98, 'v'), "copy v99, marker d100"},
+		{"rename from before versioning", replace, enabled, bornAt(5), none, "copy n5, marker d100"},
+		{"rename out of the bucket", emigrate, enabled, bornAt(99), none, "copy v99, marker d100"},
+		{"exchange", exchange, enabled, bornAt(99), none, "copy v99, born 100"},
 
-		{"suspended put", put, suspended, bornAt(50), only(5, 'n'), "link v50, drop n5, born 100, null", "link v50, drop n5, born 100, null"},
-		{"suspended create", create, suspended, nil, only(5, 'n'), "born 100, null", "born 100, null"},
-		{"suspended rename", leave, suspended, bornAt(99), none, "copy v99, marker e100", ""},
-		{"nothing to hide", unlink, suspended, bornAt(50, null), none, "", ""},
-		{"null data stays", unlink, suspended, bornAt(50), only(5, 'n'), "link v50, marker d100", "link v50"},
-		{"S3 replaces null", s3Delete, suspended, bornAt(50), only(5, 'n'), "link v50, marker e100, drop n5", "link v50"},
-		{"one null marker", unlink, suspended, bornAt(50, null), only(40, 'e'), "marker e100, drop e40", ""},
+		{"suspended put", put, suspended, bornAt(50), only(5, 'n'), "link v50, drop n5, born 100, null"},
+		{"suspended create", create, suspended, nil, only(5, 'n'), "born 100, null"},
+		{"suspended rename", leave, suspended, bornAt(99), none, "copy v99, marker e100"},
+		{"nothing to hide", unlink, suspended, bornAt(50, null), none, ""},
+		{"null data stays", unlink, suspended, bornAt(50), only(5, 'n'), "link v50, marker d100"},
+		{"S3 replaces null", s3Delete, suspended, bornAt(50), only(5, 'n'), "link v50, marker e100, drop n5"},
+		{"one null marker", unlink, suspended, bornAt(50, null), only(40, 'e'), "marker e100, drop e40"},
 
-		{"revision", revise, enabled, bornAt(50), none, "copy v50, provisional, born 100", "copy v50, provisional, born 100"},
-		{"unchanged since", revise, enabled, bornAt(50), history{provisional: bornAt(40)}, "born 100", "born 100"},
-		{"suspended revision", revise, suspended, bornAt(50), none, "copy v50, provisional, born 100, null", "copy v50, provisional, born 100"},
-		{"locked revision", revise, locking, bornAt(50, lockedUntil(200)), none, "", ""},
+		{"revision", revise, enabled, bornAt(50), none, "copy v50, provisional, born 100"},
+		{"unchanged since", revise, enabled, bornAt(50), history{provisional: bornAt(40)}, "born 100"},
+		{"suspended revision", revise, suspended, bornAt(50), none, "copy v50, provisional, born 100, null"},
+		{"locked revision", revise, locking, bornAt(50, lockedUntil(200)), none, ""},
 
-		{"default retention", put, locking, bornAt(50), none, "link v50, born 100, retained", "link v50, born 100, retained"},
-		{"writable while current", create, retaining, nil, none, "born 100", "born 100"},
-		{"mount retention", unlink, retaining, bornAt(50), none, "copy v50, locked, marker d100", "link v50, locked"},
-		{"retention begins again", revise, retaining, bornAt(50), history{provisional: bornAt(40, lockedUntil(200))}, "locked, born 100", "locked, born 100"},
-		{"retention served", unlink, retaining, bornAt(50, lockedUntil(60)), none, "link v50, marker d100", "link v50"},
-		{"written after that", unlink, retaining, bornAt(70, lockedUntil(60)), none, "copy v70, locked, marker d100", "link v70, locked"},
+		{"default retention", put, locking, bornAt(50), none, "link v50, born 100, retained"},
+		{"writable while current", create, retaining, nil, none, "born 100"},
+		{"mount retention", unlink, retaining, bornAt(50), none, "copy v50, locked, marker d100"},
+		{"retention begins again", revise, retaining, bornAt(50), history{provisional: bornAt(40, lockedUntil(200))}, "locked, born 100"},
+		{"retention served", unlink, retaining, bornAt(50, lockedUntil(60)), none, "link v50, marker d100"},
+		{"written after that", unlink, retaining, bornAt(70, lockedUntil(60)), none, "copy v70, locked, marker d100"},
 
-		{"put event", put, hooked, nil, none, "watched, Put k", "watched, Put k"},
-		{"debounced create", create, hooked, nil, none, "watched", "watched"},
-		{"copy event", arrive, hooked, nil, none, "Copy k, watched", "Copy k, watched"},
-		{"rmdir event", transition{departure: unlinked, wasDir: true}, both, nil, none, "Delete k/", "Delete k/"},
-		{"marker event", leave, both, bornAt(50), none, "copy v50, marker d100, DeleteMarkerCreated k", "DeleteMarkerCreated k"},
-		{"temporary event", leave, both, bornAt(99), none, "Delete k", "DeleteMarkerCreated k"},
+		{"put event", put, hooked, nil, none, "watched, Put k"},
+		{"debounced create", create, hooked, nil, none, "watched"},
+		{"copy event", arrive, hooked, nil, none, "Copy k, watched"},
+		{"rmdir event", transition{departure: unlinked, wasDir: true}, both, nil, none, "Delete k/"},
+		{"marker event", leave, both, bornAt(50), none, "copy v50, marker d100, DeleteMarkerCreated k"},
+		{"temporary event", leave, both, bornAt(99), none, "Delete k"},
 	} {
 		c.location, c.settings, c.file, c.history, c.incoming = &paths.Location{Key: "k"}, c.in, c.has, c.past, bornAt(60)
-		for atomic, want := range map[bool]string{true: c.want, false: c.upgrading} {
-			if got := describe(rules{now, now, atomic}.plan(&c.transition)); got != want {
-				t.Errorf("%s, atomic %t: got %q, want %q", c.name, atomic, got, want)
-			}
+		if got := describe(rules{now: now, earliest: now}.plan(&c.transition)); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+func TestFileExchangedWithDirectoryIsNotSaved(t *testing.T) {
+	leaves := transition{settings: enabled, departure: exchanged, arrival: moved, file: bornAt(50), incoming: &object.Inode{Type: object.TypeDirectory}}
+	if got := describe(rules{now: now, earliest: now, movesDirectory: true}.plan(&leaves)); got != "" {
+		t.Errorf("the plan is %q, want none", got)
 	}
 }
 
 func TestFileOfAnySizeIsSavedBeforeAChangeInPlace(t *testing.T) {
 	largest := bornAt(20, func(n *object.Inode) { n.Size = object.MaxFileSize })
-	e := rules{now: now, atomic: true}.plan(&transition{settings: enabled, departure: rewritten, arrival: revised, file: largest})
+	e := rules{now: now}.plan(&transition{settings: enabled, departure: rewritten, arrival: revised, file: largest})
 	if e.saved == "" || !e.copied {
 		t.Errorf("the plan is %q, want a copy", describe(e))
 	}
@@ -168,7 +172,7 @@ func TestVersionFromTheFutureKeepsItsComplianceLock(t *testing.T) {
 	v := &control.Versioning{Since: 1, Locks: true, MountRetention: true, Retain: control.Retention{Mode: object.Governance, Days: 1}}
 	own := object.Retention{Mode: object.Compliance, Until: now + 1e6*second}
 	file := &object.Inode{ID: 7, Type: object.TypeRegular, Nlink: 1, Btime: own.Until + 1, Retain: &own}
-	e := rules{now, now, true}.plan(&transition{settings: settings{versioning: v}, departure: unlinked, arrival: vacated, file: file})
+	e := rules{now: now, earliest: now}.plan(&transition{settings: settings{versioning: v}, departure: unlinked, arrival: vacated, file: file})
 	if got := e.attrs.Retain; got == nil || *got != own {
 		t.Errorf("its version gets %+v, want %+v", got, own)
 	}

@@ -19,10 +19,8 @@ func (a *attempt) propose(ctx context.Context, mut txn.Mutation, pl *requestPlan
 			}
 		}
 	}
-	if !pl.atomic {
-		if err := a.saveBeforehand(ctx, pl); err != nil {
-			return nil, err
-		}
+	if pl.movesDirectory {
+		return a.proposeDirectoryMove(ctx, mut, &pl.steps[0])
 	}
 	others := &participants{attempt: a, plan: pl}
 	defer others.unstage()
@@ -36,6 +34,20 @@ func (a *attempt) propose(ctx context.Context, mut txn.Mutation, pl *requestPlan
 		return a.proposeOperation(ctx, others.enlist(mut), s)
 	}
 	return a.proposeBatch(ctx, mut, pl, others)
+}
+
+// proposeDirectoryMove commits the rename of a directory, which has no participants for versions. So a file
+// that is exchanged with it gets its new birth time first.
+func (a *attempt) proposeDirectoryMove(ctx context.Context, mut txn.Mutation, s *stepPlan) (*namespace.Result, error) {
+	for i := range s.names {
+		if birth := a.rebirth(s, i); birth != nil {
+			born := &namespace.SetAttr{Inode: s.names[i].named, Born: birth.Btime, Null: birth.Null}
+			if _, err := a.Coord.Apply(ctx, born.Inode.Partition(), &namespace.Command{SetAttr: born}); types.IgnoreStale(err) != nil {
+				return nil, err
+			}
+		}
+	}
+	return a.proposeOperation(ctx, mut, s)
 }
 
 // proposeOperation commits a step that edits no version in its own entry.
@@ -97,7 +109,7 @@ func (p *Pipeline) proposeUnlink(ctx context.Context, mut txn.Mutation, s *stepP
 // proposeBatch commits the first steps of a plan.
 func (a *attempt) proposeBatch(ctx context.Context, mut txn.Mutation, pl *requestPlan, others *participants) (*namespace.Result, error) {
 	for via := pl.steps[0].via(); ; {
-		b := &namespace.Batch{Steps: make([]namespace.Step, len(pl.steps)), Reserve: pl.reserve, Single: (!a.Queued || a.bulk) && pl.atomic}
+		b := &namespace.Batch{Steps: make([]namespace.Step, len(pl.steps)), Reserve: pl.reserve, Single: !a.Queued || a.bulk}
 		for i := range pl.steps {
 			b.Steps[i] = pl.logStep(&pl.steps[i])
 		}
@@ -170,10 +182,8 @@ func (pl *requestPlan) logStep(s *stepPlan) namespace.Step {
 	if events != nil {
 		step.Notices = &events
 	}
-	if edits != nil && pl.atomic {
+	if edits != nil {
 		step.Versions = &edits
-	} else if _, displaces := step.DisplacedAt(); edits != nil && displaces {
-		step.Displaced = displaced(&edits[0])
 	}
 	return step
 }
@@ -202,7 +212,7 @@ func (pl *requestPlan) edit(n *namePlan) namespace.VersionEdit {
 // dropsInEntry reports whether the deciding entry removes a superseded version. One without an inode is
 // from an earlier step.
 func (pl *requestPlan) dropsInEntry(n *namePlan, k *versions.Noncurrent) bool {
-	return pl.atomic && n.inEntry && (k.Inode == 0 || k.Inode.Partition() == pl.partition)
+	return n.inEntry && (k.Inode == 0 || k.Inode.Partition() == pl.partition)
 }
 
 // complete removes the superseded versions that the entry could not. If that fails, they remain as

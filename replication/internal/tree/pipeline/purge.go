@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -76,8 +75,7 @@ func (a *attempt) commitPurge(ctx context.Context, mut txn.Mutation, s *Step) (*
 	if err := h.Cond.Check(h.targetFile()); err != nil {
 		return nil, err
 	}
-	pl, err := rules{now: a.Cluster.Now().UnixNano(), earliest: a.Cluster.Earliest().UnixNano(),
-		atomic: a.Cluster.Uses(formats.VersionEdits)}.planPurge(h)
+	pl, err := rules{now: a.Cluster.Now().UnixNano(), earliest: a.Cluster.Earliest().UnixNano()}.planPurge(h)
 	if err != nil {
 		return nil, err
 	}

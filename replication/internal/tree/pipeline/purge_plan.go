@@ -48,7 +48,7 @@ func (r rules) planPurge(h *lineage) (*purgePlan, error) {
 	case pl.unlinks || h.target == nil:
 		pl.uncover(below)
 	case !h.target.IsMarker():
-		if r.atomic && h.impliesMarker() && h.target.Name == h.newest.Name {
+		if h.impliesMarker() && h.target.Name == h.newest.Name {
 			pl.marker = versions.ImpliedMarker(&h.target.Noncurrent)
 		}
 	case h.target.Name != h.newest.Name:
@@ -100,12 +100,11 @@ func (pl *purgePlan) uncover(v *storedVersion) {
 	}
 }
 
-// events reports the deletion with its version ID, and a version that returns as a copy. The earlier
-// protocol cannot name every version, so it reports only what happens to the key.
+// events reports the deletion with its version ID, and a version that returns as a copy.
 func (pl *purgePlan) events() []namespace.Notice {
 	var e effects
 	var deleted namespace.Object
-	if pl.atomic && !pl.preliminary {
+	if !pl.preliminary {
 		deleted.Version = pl.ID
 	} else if pl.unlinks && pl.restored == nil {
 		deleted = namespace.ObjectOf(pl.current.file)

@@ -73,7 +73,7 @@ func TestPlanPurge(t *testing.T) {
 		{"vv", 0, outcome{dropped: "0", marks: true}},
 		{"v", 0, outcome{dropped: "0"}},
 	} {
-		pl, err := rules{atomic: true}.planPurge(lineageOf(c.letters, c.target))
+		pl, err := rules{}.planPurge(lineageOf(c.letters, c.target))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file turns a purgePlan into one transaction, of operations that the previous release has too.
+// This file turns a purgePlan into one transaction.
 
 // purgeTx collects that transaction.
 type purgeTx struct {
@@ -88,34 +87,29 @@ func (tx *purgeTx) build(ctx context.Context) error {
 // unlinkCurrent takes the key from its file. It must come first, because Transact completes the first Hold.
 func (tx *purgeTx) unlinkCurrent() {
 	file, l := tx.current.file, tx.location
-	if tx.atomic { // once a change in place has saved this version, the file is a later one
-		tx.add(file.ID, namespace.Half{SaveFile: &namespace.SaveFile{Inode: file.ID, Btime: file.Btime, Label: file.Bucket}})
-	}
+	// Once a change in place has saved this version, the file is a later one.
+	tx.add(file.ID, namespace.Half{SaveFile: &namespace.SaveFile{Inode: file.ID, Btime: file.Btime, Label: file.Bucket}})
 	hold := &namespace.Hold{Inode: file.ID, Final: true, Bypass: tx.bypass, Cond: tx.Cond}
 	if tx.restored == nil {
 		tx.decision = &namespace.Decide{Unlink: &namespace.Unlink{Dir: l.Dir, Name: l.Name, Inode: file.ID, Cascade: l.Ancestors}}
 	} else { // replacing the name takes its link, so the Hold, which evaluates the object lock, needs another
-		hold.Version = tx.Cluster.Uses(formats.QueuedConditions)
-		tx.lend(&namespace.Raise{Inode: file.ID, Version: hold.Version})
+		hold.Version = true
+		tx.lend(&namespace.Raise{Inode: file.ID, Version: true})
 	}
 	tx.add(file.ID, namespace.Half{Hold: hold})
 }
 
 // lend adds a link in exchange for one that a Hold takes.
 func (tx *purgeTx) lend(link *namespace.Raise) {
-	link.Quiet = tx.Cluster.Uses(formats.Tenants)
+	link.Quiet = true
 	tx.add(link.Inode, namespace.Half{Raise: link})
 }
 
 // drop removes the name and the link of a noncurrent version. If that is final, an object lock refuses it.
 func (tx *purgeTx) drop(v *storedVersion, final bool) {
-	name := &namespace.Moving{Dir: v.at.Dir, Name: v.at.Name, Type: v.entry.Type, Inode: v.Inode, Cascade: v.at.Ancestors, Back: true}
-	if tx.Cluster.Uses(formats.Tenants) {
-		name.In = &v.entry.In
-	}
+	name := &namespace.Moving{Dir: v.at.Dir, Name: v.at.Name, Type: v.entry.Type, Inode: v.Inode, Cascade: v.at.Ancestors, Back: true, In: &v.entry.In}
 	if tx.add(name.Dir, namespace.Half{Moving: name}); v.file != nil {
-		tx.add(v.Inode, namespace.Half{Hold: &namespace.Hold{Inode: v.Inode, In: v.entry.In, Final: final, Bypass: tx.bypass,
-			Version: tx.Cluster.Uses(formats.QueuedConditions)}})
+		tx.add(v.Inode, namespace.Half{Hold: &namespace.Hold{Inode: v.Inode, In: v.entry.In, Final: final, Bypass: tx.bypass, Version: true}})
 	}
 }
 
@@ -127,15 +121,13 @@ func (tx *purgeTx) restore(ctx context.Context, v *storedVersion) error {
 	if err != nil {
 		return err
 	}
-	if tx.Cluster.Uses(formats.Tenants) {
-		put.Counted, put.In = dir.Home(), dir.Home()
-	}
+	put.Counted, put.In = dir.Home(), dir.Home()
 	if v.file != nil {
 		if v.file, err = tx.Versions.PrepareRestore(ctx, v.file, v.Name); err != nil {
 			return err
 		}
 		put.Was, put.WasIn = &v.file.Scheme, v.file.Bucket
-		tx.lend(&namespace.Raise{Inode: v.Inode, Bucket: put.Counted, Hint: tx.Coord.Hint(l.Parent, l.Name)})
+		tx.lend(&namespace.Raise{Inode: v.Inode, Bucket: put.Counted, Hint: &object.Spot{Dir: l.Parent, Name: l.Name}})
 	}
 	tx.drop(v, false)
 	tx.decision = &namespace.Decide{PutDentry: put}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
@@ -63,7 +62,6 @@ type resolver struct {
 	histories map[object.Spot]history
 	born      map[object.InodeID]bool // the directories that they create
 	changed   map[object.InodeID]bool // the files that they create, fill, rename or save
-	unchecked bool                    // one of them has conditions that only the entry evaluates
 	run       runState
 }
 
@@ -72,6 +70,14 @@ var errCut = errors.New("the step starts another batch")
 
 func errVersionsChanged() error {
 	return txn.Again(object.Errorf(object.KindConflict, "the versions of a file changed concurrently"))
+}
+
+// replanIfOvertaken asks for another attempt if a version's name is taken, or its file or directory is gone.
+func replanIfOvertaken(err error) error {
+	if object.IsKind(err, object.KindStale) || object.IsKind(err, object.KindExists) {
+		return errVersionsChanged()
+	}
+	return err
 }
 
 // resolve plans steps, and creates the version directories that their entry cannot. It may leave queued
@@ -95,7 +101,7 @@ func (a *attempt) resolve(ctx context.Context, mut txn.Mutation, steps []Step) (
 		if made {
 			return nil, errVersionsChanged()
 		}
-		forRemoval := r.atomic && slices.ContainsFunc(steps, Step.takesName)
+		forRemoval := slices.ContainsFunc(steps, Step.takesName)
 		for _, m := range r.unmade { // a recall of the mount's delegations would wait for this very request
 			if err := a.Versions.MakeDirs(txn.ForHolder(ctx), m.of, m.except, forRemoval); err != nil {
 				return nil, err
@@ -107,13 +113,12 @@ func (a *attempt) resolve(ctx context.Context, mut txn.Mutation, steps []Step) (
 func (r *resolver) planAll(ctx context.Context, mut txn.Mutation, steps []Step) error {
 	first := &steps[0]
 	r.requestPlan = requestPlan{partition: cmp.Or(first.Like, first.spot().Dir).Partition(), reserve: r.Reserve, steps: make([]stepPlan, len(steps)),
-		rules: rules{now: r.Cluster.Now().UnixNano(), earliest: r.Cluster.Earliest().UnixNano(),
-			atomic: r.Cluster.Uses(formats.VersionEdits) && !first.movesDirectory()}}
+		rules: rules{now: r.Cluster.Now().UnixNano(), earliest: r.Cluster.Earliest().UnixNano(), movesDirectory: first.movesDirectory()}}
 	for i := range steps {
 		r.steps[i].Step = steps[i]
 	}
-	if !r.hasSettings() && !r.isSeenElsewhere(first) || r.Queued && !r.Cluster.Uses(formats.Tenants) {
-		return nil // before that protocol, nothing is queued in a bucket with such settings
+	if !r.hasSettings() && !r.isSeenElsewhere(first) {
+		return nil
 	}
 	r.dirs, r.versionDirs = r.locator(ctx, mut, steps), r.newVersionDirs()
 	defer r.closeViews()
@@ -205,7 +210,7 @@ func (r *resolver) isLocal(s *stepPlan) bool {
 	if r.Queued {
 		return s.Host == 0 && s.apart == apart{}
 	}
-	if rn := s.Rename; rn != nil && (rn.Other != nil || rn.Whiteout != nil) || !r.atomic && !r.mayDisplace(s) {
+	if rn := s.Rename; rn != nil && (rn.Other != nil || rn.Whiteout != nil) {
 		return false
 	}
 	return !slices.ContainsFunc(s.names, func(n namePlan) bool {
@@ -237,7 +242,6 @@ func (r *resolver) describeIncoming(ctx context.Context, n *namePlan) {
 
 // follow records the effects of a queued step.
 func (r *resolver) follow(s *stepPlan) {
-	r.unchecked = r.unchecked || s.Unlink == nil && s.Claim == nil
 	if s.Fill != nil {
 		r.changed[s.Fill.Inode] = true
 	}

@@ -13,7 +13,7 @@ func (r *resolver) requireUnused(ctx context.Context, s *stepPlan) error {
 	if len(s.names) == 0 || s.Put == nil && s.Move == nil {
 		return nil
 	}
-	if n := &s.names[0]; !r.atomic || n.versioning == nil || n.named != 0 || n.incoming.IsDir() {
+	if n := &s.names[0]; r.movesDirectory || n.versioning == nil || n.named != 0 || n.incoming.IsDir() {
 		return nil
 	}
 	if s.unused.Dir == 0 && !r.readUnusedLocally(s) {

@@ -66,7 +66,7 @@ func (r *resolver) readHistory(ctx context.Context, t *transition) error {
 
 // readOvertaken tells the link of a concurrent change from one that an earlier protocol has left.
 func (r *resolver) readOvertaken(ctx context.Context, t *transition) error {
-	if !r.atomic || !t.isLinked() {
+	if !t.isLinked() {
 		return nil
 	}
 	return r.Coord.InView(ctx, t.file.ID.Partition(), func(v *namespace.View) error {
@@ -122,7 +122,7 @@ func (r *resolver) placeVersions(ctx context.Context, s *stepPlan, n *namePlan) 
 	if n.dir, err = r.dirOf(ctx, n.location.Bucket, n.location.Key); err != nil {
 		return err
 	}
-	if n.copied && r.atomic {
+	if n.copied {
 		if n.staged, err = r.isLarge(ctx, n.file); err != nil {
 			return err
 		}
@@ -143,8 +143,8 @@ func (r *resolver) placeVersions(ctx context.Context, s *stepPlan, n *namePlan) 
 	if n.inEntry && isCopyApart {
 		n.copyApart = &namespace.CopyApart{Type: n.file.Type}
 	}
-	// A participant sees the file as it is before the batch. A link before it would outlast a refusal.
-	if !n.inEntry && n.saved != "" && (r.changed[n.named] || !r.atomic && r.unchecked) {
+	// A participant sees the file as it is before the batch.
+	if !n.inEntry && n.saved != "" && r.changed[n.named] {
 		return errCut
 	}
 	// A Purge that makes an older version current would see neither this file nor its version.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -49,16 +48,14 @@ func (r *resolver) locator(ctx context.Context, mut txn.Mutation, steps []Step) 
 }
 
 // settingsAt returns the settings that apply to a change. A mirror's rollback keeps no versions, because
-// what it undoes is incomplete or in a snapshot. Before formats.History, object lock needs them all the same.
+// what it undoes is incomplete or in a snapshot. It has no events, because no reader sees its steps.
 func (p *Pipeline) settingsAt(ctx context.Context, l *paths.Location) (s settings) {
-	if l == nil || strings.HasPrefix(l.Key, paths.VersionsDir) {
+	if l == nil || strings.HasPrefix(l.Key, paths.VersionsDir) || txn.IsMirror(ctx) {
 		return s
 	}
-	if v := p.Cluster.Versioning(l.Bucket); v != nil && l.Key != "" && (!txn.IsMirror(ctx) || v.Locks && !p.Cluster.Uses(formats.History)) {
-		s.versioning = v
+	if l.Key != "" {
+		s.versioning = p.Cluster.Versioning(l.Bucket)
 	}
-	if !txn.IsMirror(ctx) { // no reader sees its steps
-		s.webhook = p.Cluster.Webhook(l.Bucket)
-	}
+	s.webhook = p.Cluster.Webhook(l.Bucket)
 	return s
 }

@@ -110,7 +110,7 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 	data, etag := b.Data, func() string { return "" }
 	if b.Describe == nil {
 		if data = content.Unhashed(data); p.mayBeWhole(ctx, s) {
-			data, etag = p.Content.WithMD5(ctx, data, b.Size)
+			data, etag = content.WithMD5(data, b.Size)
 		}
 	}
 	var rc *content.Received

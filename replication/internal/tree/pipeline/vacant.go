@@ -3,7 +3,6 @@ package pipeline
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -17,8 +16,7 @@ import (
 // markVacant follows an Unlink with Marks that has found no file. It returns KindNotFound if it adds no
 // marker, as when the quota is full.
 func (a *attempt) markVacant(ctx context.Context, mut txn.Mutation, s Step, l *paths.Location) (*namespace.Result, error) {
-	if !s.Marks || s.Import != nil || len(s.Unlink.Cond.Match) > 0 || a.Cluster.Versioning(l.Bucket) == nil || !a.Cluster.Uses(formats.VersionEdits) ||
-		paths.CheckKey(l.Key, true) != nil {
+	if !s.Marks || s.Import != nil || len(s.Unlink.Cond.Match) > 0 || a.Cluster.Versioning(l.Bucket) == nil || paths.CheckKey(l.Key, true) != nil {
 		return nil, types.ErrNoObject()
 	}
 	done, err := a.Quota.Charge(ctx, quota.Growth{In: l.Bucket, Usage: namespace.Usage{Inodes: 1}})

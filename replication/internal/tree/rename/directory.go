@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -121,7 +120,7 @@ func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry
 		return tx, 0, object.Errorf(object.KindExists, "the destination already exists")
 	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
-		Look: !rn.flags.NoReplace, Renamed: svc.Cluster.Uses(formats.Splits)}
+		Look: !rn.flags.NoReplace, Renamed: true}
 	tx = txn.Transaction{
 		Operations: []txn.Operation{rn.SourceIntent(e)},
 		Decider:    rn.target.Partition(),
@@ -232,7 +231,7 @@ func (svc *Service) fencePaths(ctx context.Context, rn *dirRename) error {
 // needsEncryption reports whether an inode is a directory that may have entered an encrypted bucket. Its
 // label can still name that bucket if it has left only just before.
 func (svc *Service) needsEncryption(ctx context.Context, moved *object.Inode, bucket object.InodeID) (needs bool, err error) {
-	if !moved.IsDir() || bucket == 0 || !svc.Cluster.Uses(formats.EncryptedArrivals) || !svc.Cluster.State().Encrypts(bucket) {
+	if !moved.IsDir() || bucket == 0 || !svc.Cluster.State().Encrypts(bucket) {
 		return false, nil
 	}
 	err = svc.Coord.InView(ctx, moved.ID.Partition(), func(v *namespace.View) error {
@@ -243,8 +242,8 @@ func (svc *Service) needsEncryption(ctx context.Context, moved *object.Inode, bu
 	return needs, err
 }
 
-// adopt gives a moved inode the scheme of its new directory and, in a cluster without labels, its
-// bucket. It has a directory encrypted for its new bucket. It is idempotent.
+// adopt gives a moved inode the scheme of its new directory. It has a directory encrypted for its new
+// bucket. It is idempotent.
 func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
 	to, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
@@ -256,7 +255,7 @@ func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t obje
 	}
 	home := to.Home()
 	encrypt, err := svc.needsEncryption(ctx, ino, home)
-	if err != nil || ino.Scheme == to.Scheme && !svc.Cluster.WalksToBucket(ino, home) && !encrypt {
+	if err != nil || ino.Scheme == to.Scheme && !encrypt {
 		return types.IgnoreStale(err)
 	}
 	cmd := &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{moved}, Scheme: to.Scheme, Bucket: home}}

@@ -3,7 +3,6 @@ package rename
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -97,11 +96,11 @@ func (svc *Service) planSwap(ctx context.Context, rn Request, e, other *namespac
 	}
 	var ops []txn.Operation
 	for _, side := range sides {
-		side.Renamed = side.ToType == object.TypeDirectory && svc.Cluster.Uses(formats.Splits)
+		side.Renamed = side.ToType == object.TypeDirectory
 		ops = append(ops, txn.Operation{Partition: side.Dir.Partition(), Do: namespace.Half{Swap: side}})
 	}
 	for i, from := range sides {
-		if to := sides[1-i]; from.Type != object.TypeDirectory && svc.Cluster.Uses(formats.Tenants) {
+		if to := sides[1-i]; from.Type != object.TypeDirectory {
 			recount, err := svc.recount(ctx, from.Dir, from.Name, from.Inode, to.Dir)
 			if err != nil {
 				return txn.Transaction{}, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -63,7 +62,7 @@ func (svc *Service) crossedBuckets(ctx context.Context, rn Request, rec *namespa
 
 // relabel queues a renamed directory if it lacks the label of its new parent.
 func (svc *Service) relabel(ctx context.Context, rec *namespace.DirRename, moved object.InodeID) error {
-	if !rec.Marked && (rec.Labeled || !svc.Cluster.Uses(formats.Tenants)) {
+	if !rec.Marked && rec.Labeled {
 		return nil
 	}
 	dir, err := svc.Coord.DirAtRest(ctx, moved, nil)

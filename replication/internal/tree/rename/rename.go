@@ -9,9 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
-	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -206,10 +204,8 @@ func (svc *Service) renameAny(ctx context.Context, mut txn.Mutation, rn Request)
 			return nil, err
 		}
 	}
-	if rn.flags.Whiteout {
-		if rn.whiteout, err = svc.newWhiteout(ctx, rn.flags); err != nil {
-			return nil, err
-		}
+	if f := rn.flags; f.Whiteout { // see ../DESIGN.md, "Whiteouts"
+		rn.whiteout = new(dentries.NewInode(object.TypeCharDevice, types.NewNode{UID: f.UID, GID: f.GID}, svc.Cluster.Now()))
 	}
 	if sub != nil {
 		return svc.renameDir(ctx, mut, rn, sub)
@@ -261,7 +257,7 @@ func (svc *Service) attempt(
 		Rename: &pipeline.Rename{Moving: e, Other: other, Whiteout: rn.whiteout, Source: rn.from, Via: rn.Via}}
 	s.Rename.Commit = func(ctx context.Context, mut txn.Mutation, source []namespace.Notice, replaces *object.InodeID) (*namespace.Result, error) {
 		// The events of a key are in order only if they are in the outbox of its name's partition.
-		if source != nil && other != nil && rn.source.Partition() != rn.target.Partition() && svc.Cluster.Uses(formats.SplitDelegations) {
+		if source != nil && other != nil && rn.source.Partition() != rn.target.Partition() {
 			rn.sourceNotices = &source
 		} else {
 			mut.Notices = append(mut.Notices, source...)
@@ -285,8 +281,7 @@ func (svc *Service) moveName(
 	srcPart, dstPart := rn.source.Partition(), rn.target.Partition()
 	// The source must not change if it is a temporary name, or the destination is a link to its file, because
 	// nothing was saved. A Move does not check that.
-	unsaved := rn.Replaces != nil && (svc.Cluster.Uses(formats.VersionEdits) || *rn.Replaces == e.Inode && !rn.flags.NoReplace)
-	if srcPart == dstPart && recount == nil && rn.whiteout == nil && !unsaved && mut.Participants == nil {
+	if srcPart == dstPart && recount == nil && rn.whiteout == nil && rn.Replaces == nil && mut.Participants == nil {
 		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart, &namespace.Command{Move: rn.move()})
 	}
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
@@ -311,10 +306,10 @@ func (svc *Service) moveName(
 		put.Replace = old.Inode
 	}
 	ops := []txn.Operation{rn.SourceIntent(e)}
-	ops[0].Do.Moving.Hint = svc.Coord.Hint(rn.NewDir, rn.NewName)
-	ops[0].Do.Moving.Nearby = srcPart == dstPart && svc.Cluster.Uses(formats.VersionEdits)
+	ops[0].Do.Moving.Hint = &object.Spot{Dir: rn.NewDir, Name: rn.NewName}
+	ops[0].Do.Moving.Nearby = srcPart == dstPart
 	// The events of a key are in order only if they are in the outbox of its name's partition.
-	if i := slices.IndexFunc(mut.Notices, isRemoval); i >= 0 && svc.Cluster.Uses(formats.Splits) {
+	if i := slices.IndexFunc(mut.Notices, isRemoval); i >= 0 {
 		ops[0].Do.Moving.Removal = &mut.Notices[i]
 		mut.Notices = slices.Concat(mut.Notices[:i], mut.Notices[i+1:])
 	}
@@ -345,20 +340,13 @@ func (svc *Service) moveName(
 
 func isRemoval(n namespace.Notice) bool { return n.Event != "" && !n.Created() }
 
-// touchTimeout bounds Touch when only the ctime depends on it.
-const touchTimeout = 2 * time.Second
-
 // Touch advances the ctime and Last-Modified of a renamed inode whose partition took no part in the
 // rename, and records its new name. The rename has committed, and stands if Touch fails: see resetAge.
 func (svc *Service) Touch(ctx context.Context, ino, dir object.InodeID, name string) {
-	timeout := touchTimeout
-	if detached := context.WithoutCancel(ctx); svc.Coord.Unified(detached) { // caches rely on Last-Modified
-		ctx, timeout = detached, background.StepTimeout
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), background.StepTimeout) // caches rely on Last-Modified
 	defer cancel()
 	if _, err := svc.Coord.Apply(ctx, ino.Partition(),
-		&namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true, Hint: svc.Coord.Hint(dir, name)}}); err != nil {
+		&namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Renamed: true, Hint: &object.Spot{Dir: dir, Name: name}}}); err != nil {
 		svc.Log.Debug("could not update ctime and Last-Modified after a rename", "inode", ino, "err", err)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -137,7 +136,7 @@ func (svc *Service) Task() jobs.Task {
 	return jobs.Task{First: tick, Every: tick, Run: func(ctx context.Context) (err error) {
 		review := time.Since(reviewed) >= reviewEvery || jobs.Requested(ctx)
 		due := svc.activity.take(review)
-		if svc.Cluster.Alone() || !svc.Cluster.Uses(formats.Splits) {
+		if svc.Cluster.Alone() {
 			return nil
 		}
 		for dir, c := range due {

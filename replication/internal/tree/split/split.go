@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -75,9 +74,6 @@ func (svc *Service) Split(ctx context.Context, id object.InodeID, partitions []o
 
 // Begin is Split, but moves no name.
 func (svc *Service) Begin(ctx context.Context, id object.InodeID, partitions []object.PartitionID) error {
-	if err := svc.Coord.Require(ctx, formats.Splits); err != nil {
-		return err
-	}
 	return svc.Coord.Retry(ctx, func() error {
 		dir, err := svc.Coord.GetAttr(ctx, id)
 		if err != nil || dir.Split != nil {

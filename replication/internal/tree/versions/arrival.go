@@ -3,7 +3,6 @@ package versions
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -42,8 +41,7 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 	if err != nil {
 		return err
 	}
-	checks := vs.Cluster.Uses(formats.VersionEdits)
-	born := &namespace.SetAttr{Inode: ino, Born: max(vs.Cluster.Now().UnixNano(), latest+1), Unlocked: checks, ForLink: checks}
+	born := &namespace.SetAttr{Inode: ino, Born: max(vs.Cluster.Now().UnixNano(), latest+1), Unlocked: true, ForLink: true}
 	_, err = vs.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: born})
 	return types.IgnoreStale(err)
 }

@@ -5,10 +5,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -35,39 +33,10 @@ func (vs *Store) NeedsSnapshot(ctx context.Context, file *object.Inode) (needs b
 	return needs, err
 }
 
-// ChargeCopy charges the quota for the version that a change in place is about to save, in a cluster whose
-// versions share no bytes. Otherwise the entry that creates the version spends a grant.
-func (vs *Store) ChargeCopy(ctx context.Context, p *paths.Location, file *object.Inode) (done func(), err error) {
-	if vs.Coord.Unified(ctx) {
-		return func() {}, nil
-	}
-	g := quota.Growth{In: file.ID, Usage: namespace.Usage{Bytes: file.Blocks, Inodes: 1}}
-	g.Freed = func(ctx context.Context) (namespace.Usage, error) {
-		if copied, err := vs.FindCopy(ctx, p, file); copied == nil {
-			return namespace.Usage{}, err
-		}
-		return g.Usage, nil
-	}
-	return vs.Quota.Charge(ctx, g)
-}
-
 // Hides reports whether the version before a file is only its copy for a change that has not come. A
 // numbered version stays one of its own behind the null version, which may be replaced unsaved.
 func Hides(file, before *object.Inode) bool {
 	return before.Copies(file) && (before.Null || !file.Null)
-}
-
-// FindCopy returns the newest noncurrent version if it is a copy of the current one, or nil.
-func (vs *Store) FindCopy(ctx context.Context, p *paths.Location, current *object.Inode) (*Noncurrent, error) {
-	first, err := vs.List(ctx, p.Bucket, p.Key, 1)
-	if err != nil || len(first) == 0 {
-		return nil, err
-	}
-	i, err := vs.Coord.GetAttr(ctx, first[0].Inode)
-	if err != nil || !Hides(current, i) {
-		return nil, types.IgnoreStale(err)
-	}
-	return &first[0], nil
 }
 
 // Changed reports whether two states of a file differ in what a version records.
@@ -78,22 +47,6 @@ func Changed(before, after *object.Inode) bool {
 // ErrChanged returns the txn.ErrAgain for a file that changed while it was being saved.
 func ErrChanged() error {
 	return txn.Again(object.Errorf(object.KindConflict, "the object is changing too often: try again"))
-}
-
-// PutCopy stores a provisional copy of a file under a free name in a version directory, as clusters did
-// before formats.VersionEdits. The copy is created in the file's partition, where their shared bytes can
-// be charged once.
-func (vs *Store) PutCopy(ctx context.Context, at *paths.Location, suffix string, r *content.Reader) (*namespace.Result, error) {
-	src := r.Inode()
-	born, kind, _ := ParseName(suffix)
-	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Xattrs: src.Xattrs, ETag: src.ETagValue}, vs.Cluster.Now())
-	node.ContentType, node.Meta, node.SHA256, node.SSE = src.ContentType, src.Meta, src.SHA256, src.SSE
-	node.Mtime, node.Btime, node.Null, node.CopyOf, node.CopyAt = src.Mtime, born, src.Null && kind == kindNull, src.ID, src.Version
-	if !vs.Coord.Unified(ctx) {
-		return vs.putShared(ctx, at, node, r)
-	}
-	node.Modified, node.ETagValue = src.LastModified(), src.ETag()
-	return vs.PutBefore(ctx, at, node, r)
 }
 
 // PutBefore stores a node with the content of a file under a free name in a version directory, as the version

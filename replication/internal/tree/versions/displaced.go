@@ -3,7 +3,6 @@ package versions
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -23,7 +22,7 @@ func (vs *Store) SaveDisplaced(ctx context.Context, p *paths.Location, v *contro
 		Xattrs: src.Xattrs, ETag: src.ETag()}, vs.Cluster.Now())
 	node.ContentType, node.Meta, node.SHA256, node.SSE = src.ContentType, src.Meta, src.SHA256, src.SSE
 	node.Atime, node.Mtime, node.Modified, node.Btime, node.Null = src.Atime, src.Mtime, src.LastModified(), src.Btime, src.Null
-	node.Imported, node.Local = src.Imported, vs.Cluster.Uses(formats.History)
+	node.Imported, node.Local = src.Imported, true
 	name := NameOf(v, src)
 	taken, err := vs.hasOtherNull(ctx, p, name)
 	if err != nil {

@@ -143,5 +143,5 @@ func (vs *Store) Find(ctx context.Context, root object.InodeID, key, id string) 
 
 // ImpliedMarker returns the ID of the delete marker shown for a missing key whose newest version is
 // not a marker. That happens when its directory is renamed, and to keys that were removed before
-// formats.VersionEdits.
+// protocol 23.
 func ImpliedMarker(latest *Noncurrent) string { return FormatName(latest.Btime+1, KindMarker) }
