@@ -48,8 +48,9 @@ type worker struct {
 // nil cfg means DefaultConfig. The caller must close the result.
 //
 // It fails with KindInvalid if a field of cfg is wrong, with KindBusy if another process has the
-// store open, and with KindVersion if a newer release wrote the store. A node that joins a cluster
-// waits until that responds; use Open to bound the wait.
+// store open, and with KindVersion if a newer release wrote the store, or if it has formats from before
+// the previous release and its upgrade is held. A node that joins a cluster waits until that responds,
+// and one with such formats until every member runs this release; use Open to bound the wait.
 func NewBucketDB(cfg *Config) (*BucketDB, error) {
 	return Open(context.Background(), cfg)
 }

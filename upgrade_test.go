@@ -1,6 +1,8 @@
 package bucketdb
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -59,4 +61,39 @@ func TestUpgradeIsHeldAndFinished(t *testing.T) {
 			t.Errorf("a hold after the finish: %v", err)
 		}
 	})
+}
+
+func TestOpenObeysTheHoldOfAnOutdatedStore(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	cfg := &Config{MetadataPath: t.TempDir(), StoragePath: t.TempDir(), Partitions: 2}
+	old := cfg.withDefaults().node()
+	old.Env.Protocol = formats.PreviousProtocol - 1
+	holdInOld := func(hold bool) {
+		t.Helper()
+		node, err := replication.Open(ctx, old)
+		if err == nil {
+			err = errors.Join(node.HoldUpgrade(ctx, hold), node.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, stored := range []bool{true, false} {
+		holdInOld(stored)
+		cfg.HoldUpgrade = !stored
+		if _, err := Open(ctx, cfg); !object.IsKind(err, object.KindVersion) || !strings.Contains(err.Error(), "HoldUpgrade(ctx, false)") {
+			t.Fatalf("with a hold that is stored (%t): %v", stored, err)
+		}
+	}
+	holdInOld(false)
+	cfg.HoldUpgrade = false
+	db, err := Open(ctx, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if u, err := db.Upgrade(ctx); err != nil || u.State != UpgradePending || u.Protocol != formats.PreviousProtocol {
+		t.Errorf("the upgrade is %+v, %v", u, err)
+	}
 }

@@ -48,7 +48,9 @@ func verifyArchivedStore(t *testing.T, base upgradeBase) {
 		need.Long(t)
 	}
 	need.FUSE(t)
-	a := openArchivedStore(t, base)
+	a := unpackArchivedStore(t, base)
+	a.upgrade(t, a.cluster)
+	a.reconnect(t)
 	a.verifyWhole(t, a.cluster, a.records, a.backup)
 }
 
@@ -156,7 +158,7 @@ func (s *gateStore) writeForArchive(t *testing.T) (dir string) {
 	return s.dir
 }
 
-// archivedStore is a running cluster from an archive.
+// archivedStore is a cluster from an archive.
 type archivedStore struct {
 	*gateStore
 	cluster *harness.Cluster
@@ -164,7 +166,7 @@ type archivedStore struct {
 	backup  *releasedBackup
 }
 
-func openArchivedStore(t *testing.T, base upgradeBase) *archivedStore {
+func unpackArchivedStore(t *testing.T, base upgradeBase) *archivedStore {
 	t.Helper()
 	a := &archivedStore{gateStore: &gateStore{upgradeBase: base, archived: true, dir: dataDir(t)}}
 	a.cluster = a.newCluster(t, bin(t))
@@ -173,14 +175,17 @@ func openArchivedStore(t *testing.T, base upgradeBase) *archivedStore {
 	for i, n := range a.nodes { // all have moved, so each needs the others' addresses
 		n.Join = []string{a.nodes[(i+1)%3].Peer, a.nodes[(i+2)%3].Peer}
 	}
-	restartCluster(t, a.cluster)
+	return a
+}
+
+// reconnect connects the clients, and the cluster's mirrors, to the nodes, which must be running.
+func (a *archivedStore) reconnect(t *testing.T) {
 	a.connect(t, a.nodes[0])
 	for _, r := range a.records {
 		if r.kind.name == "mirror" { // the cluster is its own remote, and has moved
 			recordFixture{a.gateStore, r}.setRemote(t)
 		}
 	}
-	return a
 }
 
 func (a *archivedStore) readManifest(t *testing.T) {
@@ -203,11 +208,4 @@ func (a *archivedStore) readManifest(t *testing.T) {
 		}
 	}
 	wantSame(t, "records of known kinds", len(a.records), len(manifest.Records))
-}
-
-func (s *gateStore) newBucket(t *testing.T, name string) recordFixture {
-	t.Helper()
-	_, err := s.rest.CreateBucket(t.Context(), name, "")
-	check(t, err)
-	return bucketFixture(s, name)
 }

@@ -1,18 +1,16 @@
 package integration
 
 import (
-	"cmp"
-	"os"
-	"slices"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// upgradeBase is what an upgrade starts from.
+// upgradeBase is what has written a store.
 type upgradeBase struct {
 	release released.Release
 	// held means that 0.3.0 has founded the cluster, and that the upgrade from it is held.
@@ -25,13 +23,6 @@ func latestBase() upgradeBase { return baseAt(released.Latest) }
 
 func heldBase(release released.Release) upgradeBase { return upgradeBase{release: release, held: true} }
 
-func upgradeBases() (all []upgradeBase) {
-	for _, release := range released.All() {
-		all = append(all, upgradeBase{release: release})
-	}
-	return append(all, heldBase(released.Fourth), heldBase(released.Latest))
-}
-
 func (b upgradeBase) String() string {
 	if b.held {
 		return b.release.Name() + "-held"
@@ -39,34 +30,15 @@ func (b upgradeBase) String() string {
 	return b.release.Name()
 }
 
-// floor is the protocol of the cluster while its upgrade to this build is open.
+// floor is the protocol in which the base writes, if that is 22 or later.
 func (b upgradeBase) floor() uint64 {
 	switch b {
 	case latestBase():
 		return formats.PreviousProtocol
 	case baseAt(released.Fourth):
-		return formats.Revisions.Protocol()
+		return 23
 	}
-	return formats.AutomaticProtocol
-}
-
-// baseEnv names the base of the upgrade tests, if that is not the latest release.
-const baseEnv = "BUCKETDB_UPGRADE_FROM"
-
-func baseOf(t *testing.T) upgradeBase {
-	t.Helper()
-	name := cmp.Or(os.Getenv(baseEnv), latestBase().String())
-	i := slices.IndexFunc(upgradeBases(), func(b upgradeBase) bool { return b.String() == name })
-	if i < 0 {
-		t.Fatalf("%s is %q, want one of %v", baseEnv, name, upgradeBases())
-	}
-	return upgradeBases()[i]
-}
-
-// run runs a test with this base.
-func (b upgradeBase) run(t *testing.T, test func(*testing.T)) {
-	t.Setenv(baseEnv, b.String())
-	test(t)
+	return 22
 }
 
 // founder returns the build that founds a cluster, which then needs enter.
@@ -95,10 +67,26 @@ func restartWithBuild(t *testing.T, c *harness.Cluster, binary string, end func(
 	restartCluster(t, c)
 }
 
-// previousBinary returns the build of the base, to which nodes can return.
+// upgrade starts the stopped nodes of the base with this build, and ends the hold that keeps them from serving.
+func (b upgradeBase) upgrade(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		n.Binary = bin(t)
+		check(t, n.Launch())
+	}
+	if b.held {
+		wantNotServing(t, c.Nodes[0], "hold --undo")
+		wantWords(t, cli(t, c.Nodes[0], "cluster", "upgrade"), api.UpgradeHeld)
+		cli(t, c.Nodes[0], "cluster", "upgrade", "hold", "--undo")
+	}
+	check(t, c.Ready(t.Context()))
+	check(t, c.Settled(t.Context(), c.Nodes[0], len(c.Nodes), settleTime))
+}
+
+// previousBinary returns the build to which nodes can return.
 func previousBinary(t *testing.T) string {
 	t.Helper()
-	return releasedBinary(t, baseOf(t).release)
+	return releasedBinary(t, released.Latest)
 }
 
 // releasedBinary returns the path of a release's bucketdb, and makes the test a long one. A test that

@@ -103,7 +103,7 @@ func TestNewCommandsWorkWithPreviousRelease(t *testing.T) {
 		{"cluster clients", ""},
 		{"cluster settings", "gone"},
 		{"cluster check", ""},
-		{"cluster upgrade", baseOf(t).release.Name()},
+		{"cluster upgrade", released.Latest.Name()},
 	} {
 		args := strings.Fields(command.line)
 		for i := range args {
@@ -273,7 +273,7 @@ func TestPreviousReleaseRestoresAndContinuesNewBackup(t *testing.T) {
 // startGateNode starts a single node of the given build, with S3 and a master key of its own.
 func startGateNode(t *testing.T, binary string) *gateStore {
 	t.Helper()
-	s := &gateStore{upgradeBase: baseOf(t), keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
+	s := &gateStore{upgradeBase: latestBase(), keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
 	writeMasterKey(t, binary, s.keyFile)
 	n := newNode(t, gateChunkFlag, "--encryption-key-file", s.keyFile)
 	n.Binary, n.S3 = binary, s.s3Address

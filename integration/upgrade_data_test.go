@@ -74,7 +74,7 @@ func recordKinds(base upgradeBase) []recordKind {
 			recordKind{"encrypted-arrivals", writeEncryptedArrivals, verifyEncryptedArrivals, false},
 			recordKind{"unfinished-data", writeUnfinishedData, verifyUnfinishedData, false})
 	}
-	if formats.UserLimits.In(base.floor()) {
+	if formats.Revisions.In(base.floor()) {
 		kinds = append(kinds,
 			recordKind{"user-limits", writeUserLimits, verifyUserLimits, false},
 			recordKind{"mount-retention", writeMountRetention, verifyMountRetention, false})
@@ -99,16 +99,15 @@ const (
 )
 
 // A released build writes every kind of record and two backups, and this build verifies them.
-func TestReleasedDataOpensWhole(t *testing.T) {
+func TestReleasedDataOpensWhole(t *testing.T) { verifyReleasedData(t, latestBase()) }
+
+func verifyReleasedData(t *testing.T, base upgradeBase) {
 	need.FUSE(t)
-	s := &gateStore{upgradeBase: baseOf(t)}
+	s := &gateStore{upgradeBase: base}
 	c := s.startReleasedCluster(t)
 	records, saved := s.writeAndKill(t, c)
 	s.webhooks.accept()
-	for _, n := range c.Nodes {
-		n.Binary = bin(t)
-	}
-	restartCluster(t, c)
+	s.upgrade(t, c)
 	s.verifyWhole(t, c, records, saved)
 }
 
@@ -195,8 +194,8 @@ func (s *gateStore) finishUpgrade(t *testing.T) {
 		check(t, err)
 		return u
 	}
-	wantSame(t, "protocol before the upgrade is finished", status().Protocol, s.floor())
-	wantSame(t, "the upgrade is held", status().State == api.UpgradeHeld, s.held)
+	wantSame(t, "protocol before the upgrade is finished", status().Protocol, formats.PreviousProtocol)
+	wantSame(t, "state of the upgrade", status().State, api.UpgradePending)
 	check(t, s.rest.FinishUpgrade(t.Context()))
 	eventually(t, "the protocol of this build", func() bool { return status().Protocol == formats.Protocol })
 	s.finished = true

@@ -17,9 +17,8 @@ import (
 // This is no row of upgradeFeatures, because three nodes on one machine never doubt the date. A lone node
 // does if its record is ahead. It is killed, so that the next build replays its entries.
 func TestLockOutlastsADoubtedDateThroughUpgradeAndReturn(t *testing.T) {
-	previous, current, s := previousBinary(t), bin(t), &gateStore{upgradeBase: baseOf(t)}
-	c := newCluster(t, harness.ClusterOptions{Nodes: 1, Binary: s.founder(t), S3: true})
-	s.enter(t, c)
+	previous, current, s := previousBinary(t), bin(t), &gateStore{upgradeBase: latestBase()}
+	c := newCluster(t, harness.ClusterOptions{Nodes: 1, Binary: previous, S3: true})
 	s.nodes, s.s3Address = c.Nodes, c.Nodes[0].S3
 	s.connect(t, c.Nodes[0])
 	f := bucketFixture(s, "vault")

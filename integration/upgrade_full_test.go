@@ -6,106 +6,38 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// This file repeats the upgrade tests with the bases that need a release before the latest.
-// `make full` runs the tests named TestOlderRelease… as a part of their own.
+// This file has the tests that run a release before the latest. `make full` runs the tests named
+// TestOlderRelease… as a part of their own.
 
-func TestOlderRelease1DataOpensWhole(t *testing.T) {
-	baseAt(released.First).run(t, TestReleasedDataOpensWhole)
-}
+func TestOlderRelease1DataOpensWhole(t *testing.T) { verifyReleasedData(t, baseAt(released.First)) }
+func TestOlderRelease2DataOpensWhole(t *testing.T) { verifyReleasedData(t, baseAt(released.Second)) }
+func TestOlderRelease3DataOpensWhole(t *testing.T) { verifyReleasedData(t, baseAt(released.Third)) }
+func TestOlderRelease4DataOpensWhole(t *testing.T) { verifyReleasedData(t, baseAt(released.Fourth)) }
 
-func TestOlderRelease1Upgrades(t *testing.T) { baseAt(released.First).run(t, TestUpgrade) }
-
-func TestOlderRelease2DataOpensWhole(t *testing.T) {
-	baseAt(released.Second).run(t, TestReleasedDataOpensWhole)
-}
-
-func TestOlderRelease2Upgrades(t *testing.T) { baseAt(released.Second).run(t, TestUpgrade) }
-
-// 0.2.0 leaves the labels of moved and linked files wrong. The cluster corrects them.
-func TestOlderRelease2UpgradesUnderTenants(t *testing.T) {
-	baseAt(released.Second).run(t, TestUpgradeUnderTenants)
-}
-
-func TestOlderRelease3DataOpensWhole(t *testing.T) {
-	baseAt(released.Third).run(t, TestReleasedDataOpensWhole)
+func TestOlderReleaseHeldDataOpensWhole(t *testing.T) {
+	verifyReleasedData(t, heldBase(released.Latest))
 }
 
 func TestOlderRelease3SplitDirectoryOpensWhole(t *testing.T) {
-	baseAt(released.Third).run(t, TestReleasedSplitDirectoryOpensWhole)
+	verifyReleasedSplitDirectory(t, baseAt(released.Third))
 }
 
-func TestOlderRelease3Upgrades(t *testing.T) { baseAt(released.Third).run(t, TestUpgrade) }
-
-func TestOlderRelease3UpgradesUnderTenants(t *testing.T) {
-	baseAt(released.Third).run(t, TestUpgradeUnderTenants)
-}
-
-func TestOlderRelease3UpgradesAndReturns(t *testing.T) {
-	baseAt(released.Third).run(t, TestUpgradeAndReturn)
-}
-
-func TestOlderRelease3SingleNodeUpgradesAndReturns(t *testing.T) {
-	baseAt(released.Third).run(t, TestSingleNodeUpgradesAndReturns)
-}
-
-func TestOlderRelease3RefusesANewStore(t *testing.T) {
-	baseAt(released.Third).run(t, TestNewStoreHasNoUpgradeToFinish)
-}
-
-func TestOlderRelease3OpensANodeThatJoined(t *testing.T) {
-	baseAt(released.Third).run(t, TestNodeThatJoinsDuringTheHoldCanReturn)
-}
-
-func TestOlderRelease3Mirrors(t *testing.T) {
-	baseAt(released.Third).run(t, TestMirrorsWorkWithPreviousRelease)
-}
-
-func TestOlderRelease3ServesNewCommands(t *testing.T) {
-	baseAt(released.Third).run(t, TestNewCommandsWorkWithPreviousRelease)
-}
-
-func TestOlderRelease3ServesNewMounts(t *testing.T) {
-	baseAt(released.Third).run(t, TestNewMountsWorkWithPreviousRelease)
-}
-
-func TestOlderRelease3RenewsNewLogin(t *testing.T) {
-	baseAt(released.Third).run(t, TestPreviousReleaseUsesAndRenewsNewLogin)
-}
-
-func TestOlderRelease3ReadsNewDiskCache(t *testing.T) {
-	baseAt(released.Third).run(t, TestPreviousReleaseReadsFromNewDiskCache)
-}
-
-func TestOlderRelease3ContinuesNewBackup(t *testing.T) {
-	baseAt(released.Third).run(t, TestPreviousReleaseRestoresAndContinuesNewBackup)
-}
-
-func TestOlderRelease3PassesCSIVolumes(t *testing.T) {
-	baseAt(released.Third).run(t, TestCSIVolumesPassBetweenReleases)
-}
-
-func TestOlderRelease3KeepsALockThroughHandovers(t *testing.T) {
-	baseAt(released.Third).run(t, TestHandoverKeepsALockInAHalfUpgradedClusterThatLosesANode)
-}
-
-func TestOlderRelease3ServesAMountAfterACrash(t *testing.T) {
-	baseAt(released.Third).run(t, TestWritebackMountOfReleasedNodesWorksAfterACrash)
-}
-
-func TestOlderRelease4DataOpensWhole(t *testing.T) {
-	baseAt(released.Fourth).run(t, TestReleasedDataOpensWhole)
-}
-
-func TestOlderRelease4UpgradesAndReturns(t *testing.T) {
-	baseAt(released.Fourth).run(t, TestUpgradeAndReturn)
-}
-
-func TestOlderReleaseHeldDataOpensWhole(t *testing.T) {
-	heldBase(released.Latest).run(t, TestReleasedDataOpensWhole)
-}
-
-func TestOlderReleaseHeldUpgradesAndReturns(t *testing.T) {
-	heldBase(released.Latest).run(t, TestUpgradeAndReturn)
+// Two of three nodes run this build for a while, and so have a majority.
+func TestOlderReleaseTakesBackNodesThatWereRolled(t *testing.T) {
+	for _, release := range released.All()[:len(released.All())-1] {
+		t.Run(release.Name(), func(t *testing.T) {
+			s := unpackKilledStore(t, release, 3)
+			s.launch(t, bin(t))
+			wantNotServing(t, s.alive()[0], "node n3 last ran")
+			s.kill(t)
+			s.launch(t, releasedBinary(t, release))
+			s.awaitReady(t)
+			s.verifyObjects(t)
+			bucketFixture(&gateStore{rest: client(t, s.alive()[1], api.ClientOptions{})}, killedBucket).put(t, "returned", killedContent(""))
+			verifyInvariants(t, s.alive())
+		})
+	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -35,11 +34,7 @@ func verifyUnfinishedData(t *testing.T, f recordFixture) {
 	}
 	check(t, f.putSmallPart(t, 1))
 	check(t, f.putSmallPart(t, 2))
-	if err := f.putSmallPart(t, 3); f.uses(t, formats.UnfinishedUsage) {
-		wantErrorKind(t, "a part over the quota", err, object.KindQuota)
-	} else {
-		check(t, err)
-	}
+	wantErrorKind(t, "a part over the quota", f.putSmallPart(t, 3), object.KindQuota)
 	check(t, f.rest.AbortUpload(t.Context(), f.bucket, "object", f.uploadID))
 	if u := f.bucketInfo(t).Unfinished; u != nil && (u.Uploads != 0 || u.UploadBytes != 0) {
 		t.Errorf("after the abort, the bucket has %+v", *u)

@@ -94,7 +94,7 @@ func writeEncryptedArrivals(t *testing.T, f recordFixture) {
 		check(t, f.rest.RenameObject(t.Context(), source.bucket, moved, api.Target{Bucket: api.Name(f.bucket), Key: api.Name(moved)}))
 		eventually(t, "the encryption that the protocol has for "+key, func() bool {
 			encrypted := f.wantS3Object(t, key, f.content(key, f.encryptedSize()), s3.GetObjectInput{}).ServerSideEncryption != ""
-			return encrypted == f.uses(t, formats.EncryptedArrivals)
+			return encrypted == f.uses(t, formats.Revisions)
 		})
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -23,14 +22,11 @@ import (
 // These are the only files that a node adds while an upgrade is open. The previous release ignores them.
 const upgradeFile, clockFile, scrubFile = "UPGRADE.json", "CLOCK.json", "SCRUB-DISKS.json"
 
-// previousDirectoryFormat is that of the base.
-func previousDirectoryFormat(t *testing.T) int {
-	return map[uint64]int{22: 20, 23: 21, 24: 22}[baseOf(t).floor()]
-}
+const previousDirectoryFormat = 22
 
 // previousPaths matches the files and directories that the previous release makes for a healthy
 // node, relative to harness.Node.Dir.
-func previousPaths(t *testing.T) *regexp.Regexp {
+func previousPaths() *regexp.Regexp {
 	paths := []string{
 		`metadata(/((STORE|CLUSTER|DISKS|SCRUB)\.json|DISKS\.lock|REPLICAS|DELEGATED|STOPPED))?`,
 		`metadata/(root\.credentials|cluster\.secret(\.given)?)`,
@@ -43,9 +39,7 @@ func previousPaths(t *testing.T) *regexp.Regexp {
 		`chunks/(tmp|quarantine)(/[^/]+)?`,
 		`chunks/packs(/[0-9a-f]{8}-[0-9a-f]{16})?`,
 		`chunks/index(/(MANIFEST|(run|deleted)-[0-9a-f]{16}))?`,
-	}
-	if formats.Rules24.In(baseOf(t).floor()) {
-		paths = append(paths, `metadata/(COMPARED\.json|CHECK|chunk-index(/.+)?)`)
+		`metadata/(COMPARED\.json|CHECK|chunk-index(/.+)?)`,
 	}
 	return regexp.MustCompile("^(" + strings.Join(paths, "|") + ")$")
 }
@@ -53,7 +47,7 @@ func previousPaths(t *testing.T) *regexp.Regexp {
 // previousFields lists the fields of each JSON file. The release ignores others, and then drops them.
 func previousFields() map[string][]string {
 	return map[string][]string{
-		"STORE.json": {"version", "store", "partitions", "node", "cluster", "disk"},
+		"STORE.json": {"version", "store", "partitions", "node", "cluster", "disk", "revision"},
 		"CLUSTER.json": {"version", "cluster", "node", "store", "secrets", "peers", "former", "founding",
 			"detached", "fenced", "registered", "attempts"},
 		"DISKS.json": {"version", "metadata", "disks"},
@@ -75,10 +69,7 @@ func switchBuild(t *testing.T, n *harness.Node, binary string, end func() error)
 // wantPreviousFormat checks that a stopped node has only the files and fields of the previous release.
 func wantPreviousFormat(t *testing.T, n *harness.Node) {
 	t.Helper()
-	known, fields := previousPaths(t), previousFields()
-	if formats.Revisions.In(baseOf(t).floor()) {
-		fields["STORE.json"] = append(fields["STORE.json"], "revision")
-	}
+	known, fields := previousPaths(), previousFields()
 	check(t, fs.WalkDir(os.DirFS(n.Dir), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -96,8 +87,7 @@ func wantPreviousFormat(t *testing.T, n *harness.Node) {
 		}
 		return nil
 	}))
-	// A format rises with the first write, so it may still be lower.
-	if format := directoryFormat(t, n); format > previousDirectoryFormat(t) {
+	if format := directoryFormat(t, n); format > previousDirectoryFormat {
 		t.Errorf("node %s has directory format %d before the upgrade is finished", n.ID, format)
 	}
 	if t.Failed() {

@@ -5,12 +5,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -69,19 +67,19 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "settings", write: writeRepairRate, verify: verifyRepairRate},
 		{name: "growth", write: writeGrowth, verify: verifyGrowth},
 		{name: "version-edits", write: writeVersionEdits, verify: verifyVersionEdits},
-		{name: "mount-retention", write: writeMountRetention, verify: verifyMountRetention, tryEarly: setMountRetention, needs: formats.MountRetention},
+		{name: "mount-retention", write: writeMountRetention, verify: verifyMountRetention},
 		{name: "encrypted-arrivals", write: writeEncryptedArrivals, verify: verifyEncryptedArrivals},
 		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},
-		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits, needs: formats.UserLimits},
-		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite, needs: formats.Sites},
-		{name: "disabled-user", write: writeDisabledUser, verify: verifyDisabledUser, tryEarly: disableUser, needs: formats.Standby},
-		{name: "imported-version", write: writeImportedVersion, verify: verifyImportedVersion, tryEarly: importVersion, needs: formats.History},
-		{name: "webhook-off", write: writeWebhookOff, verify: verifyWebhookOff, tryEarly: setWebhookOff, needs: formats.WebhooksOff},
-		{name: "cluster-scheme", write: writeClusterScheme, verify: verifyClusterScheme, tryEarly: setClusterScheme, needs: formats.ClusterScheme},
-		{name: "key-rotation", write: writeKeyRotation, verify: verifyKeyRotation, tryEarly: allowKeyRotation, needs: formats.KeyRotation},
-		{name: "invitation", write: writeInvitation, verify: verifyInvitation, tryEarly: inviteClient, needs: formats.Invitations},
+		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits},
+		{name: "site", write: writeSite, verify: verifySite},
+		{name: "disabled-user", write: writeDisabledUser, verify: verifyDisabledUser},
+		{name: "imported-version", write: writeImportedVersion, verify: verifyImportedVersion},
+		{name: "webhook-off", write: writeWebhookOff, verify: verifyWebhookOff},
+		{name: "cluster-scheme", write: writeClusterScheme, verify: verifyClusterScheme},
+		{name: "key-rotation", write: writeKeyRotation, verify: verifyKeyRotation},
+		{name: "invitation", write: writeInvitation, verify: verifyInvitation},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
-		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
+		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
 	}
 }
@@ -107,24 +105,15 @@ func verifyKeyRotation(t *testing.T, f recordFixture) {
 	}
 }
 
-// writePausedJob pauses a job unless a node of 0.3.0 serves, and marks the bucket if it has.
 func writePausedJob(t *testing.T, f recordFixture) {
 	_, err := f.rest.PauseJob(t.Context(), "metadata-scrub", true)
-	if !object.IsKind(err, object.KindNotSupported) {
-		check(t, err)
-		_, err = f.rest.Put(t.Context(), f.bucket, "paused", strings.NewReader("x"), api.PutOptions{})
-		check(t, err)
-	}
+	check(t, err)
 }
 
 func verifyPausedJob(t *testing.T, f recordFixture) {
-	if _, err := f.rest.Head(t.Context(), f.bucket, "paused", api.Conditions{}); object.IsKind(err, object.KindNotFound) && f.release.Before(released.Fourth) {
-		return
-	}
 	eventually(t, "the pause to show", func() bool {
-		list, err := f.rest.Jobs(t.Context())
-		return object.IsKind(err, object.KindNotSupported) && f.release.Before(released.Fourth) ||
-			slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return j.Name == "metadata-scrub" && j.State == api.JobPaused })
+		list, _ := f.rest.Jobs(t.Context())
+		return slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return j.Name == "metadata-scrub" && j.State == api.JobPaused })
 	})
 }
 

@@ -116,55 +116,38 @@ func TestNodeThatJoinsDuringTheHoldCanReturn(t *testing.T) {
 	wantSeededObjects(t, bucketFixture(&gateStore{rest: client(t, joiner, api.ClientOptions{})}, objects.bucket), seeds)
 }
 
-// The store's upgrade from 0.3.0 is still held when the one to this build begins.
-func TestHeldUpgradeOfPreviousReleaseStaysOpen(t *testing.T) {
+// The previous release runs a cluster whose upgrade from 0.3.0 is still held.
+func TestNodesRolledIntoAnOpenUpgradeGoBackWhole(t *testing.T) {
 	need.FUSE(t)
-	heldBase(released.Latest).run(t, func(t *testing.T) {
-		previous := previousBinary(t)
-		a := openArchivedStore(t, heldBase(released.Fourth))
-		n1, n2, n3 := a.nodes[0], a.nodes[1], a.nodes[2]
-		wantAtRelease := func(state string, protocol uint64) {
-			t.Helper()
-			eventually(t, "the release to report "+state, func() bool {
-				u, err := a.rest.Upgrade(t.Context())
-				return err == nil && u.Release == formats.PreviousRelease && u.State == state && u.Protocol == protocol
-			})
-		}
-		awaitUpgradeState(t, a.nodes, api.UpgradeHeld)
-		wantWords(t, fmt.Sprint(setUserLimits(t, a.newBucket(t, "early"))), "upgrade finish")
-		edits := a.newBucket(t, "edits")
-		a.mountAll(t)
-		writeVersionEdits(t, edits)
-		check(t, a.mount.Unmount())
+	previous, a := previousBinary(t), unpackArchivedStore(t, heldBase(released.Fourth))
+	for _, n := range a.nodes {
+		n.Binary = previous
+	}
+	restartCluster(t, a.cluster)
+	a.reconnect(t)
+	roll := func(n *harness.Node, binary string) {
+		check(t, n.Kill())
+		n.Binary = binary
+		check(t, n.Launch())
+	}
+	_, err := a.rest.CreateBucket(t.Context(), "beside", "")
+	check(t, err)
+	roll(a.nodes[1], bin(t))
+	wantNotServing(t, a.nodes[1], "start all nodes with "+formats.Release)
+	beside := bucketFixture(a.gateStore, "beside")
+	beside.put(t, "key", beside.content("key", chunkedSize))
+	roll(a.nodes[2], bin(t)) // a majority
+	wantNotServing(t, a.nodes[2], "hold --undo")
 
-		restartWithBuild(t, a.cluster, previous, func(n *harness.Node) error {
-			defer wantPreviousFormat(t, n)
-			return n.Kill()
-		})
-		wantAtRelease(api.UpgradeHeld, formats.AutomaticProtocol)
-		a.mountAll(t)
-		verifyVersionEdits(t, edits)
-		verifyRecords(t, "returned", a.gateStore, a.records)
-		check(t, a.mount.Unmount())
-
-		// The command passes over the release's node, and acts on all open upgrades.
-		switchBuild(t, n2, bin(t), n2.Stop)
-		both := "--endpoint=" + n1.URL() + "," + n2.URL()
-		cli(t, n1, "cluster", "upgrade", "hold", "--undo", both)
-		awaitUpgradeState(t, a.nodes, api.UpgradeMixed)
-		wantAtRelease(api.UpgradePending, formats.AutomaticProtocol)
-		cli(t, n1, "cluster", "upgrade", "hold", both)
-		wantAtRelease(api.UpgradeHeld, formats.AutomaticProtocol)
-
-		// The release finishes its own upgrade beside this build, which can still return.
-		check(t, harness.Poll(t.Context(), upgradeTimeout, func() error { return a.rest.FinishUpgrade(t.Context()) }))
-		wantAtRelease(api.UpgradeFinished, formats.PreviousProtocol)
-		latestBase().run(t, func(t *testing.T) {
-			awaitUpgradeState(t, a.nodes, api.UpgradeHeld)
-			writeUserLimits(t, a.newBucket(t, "limited"))
-			wantReplicasEqual(t, n2, a.nodes)
-			switchBuild(t, n2, previous, n2.Kill)
-			verifyInvariants(t, []*harness.Node{n2, n3})
-		})
-	})
+	for _, n := range a.nodes[1:] {
+		roll(n, previous)
+		wantSame(t, "directory format", directoryFormat(t, n), formats.DirectoryOf(a.floor()))
+	}
+	check(t, a.cluster.Ready(t.Context()))
+	beside.wantObject(t, "key", beside.content("key", chunkedSize))
+	if u, err := a.rest.Upgrade(t.Context()); err != nil || u.State != api.UpgradeHeld || u.Protocol != a.floor() {
+		t.Errorf("the previous release reports %+v, %v", u, err)
+	}
+	wantReplicasEqual(t, a.nodes[2], a.nodes)
+	verifyInvariants(t, a.nodes[1:2])
 }

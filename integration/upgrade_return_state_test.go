@@ -2,12 +2,10 @@ package integration
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,10 +23,10 @@ func awaitUpgradeState(t *testing.T, nodes []*harness.Node, state string) {
 	want := api.Upgrade{State: state, Protocol: formats.Protocol}
 	format := formats.Directory
 	if open {
-		want.Protocol, want.ReturnTo, format = baseOf(t).floor(), formats.PreviousRelease, previousDirectoryFormat(t)
+		want.Protocol, want.ReturnTo, format = formats.PreviousProtocol, formats.PreviousRelease, previousDirectoryFormat
 	}
 	for _, n := range nodes {
-		release := baseOf(t).release.Name()
+		release := formats.PreviousRelease
 		if runsThisBuild(t, n) {
 			release = formats.Release
 		}
@@ -106,15 +104,13 @@ func wantFinishRefused(t *testing.T, at, obstacle *harness.Node) {
 }
 
 // wantReplicasEqual has one node compare the replicas, of which each node has one per partition. All
-// must take part, but for those of a release before 0.4.0, whose nodes the result must name. It may run
-// under load, and so ignores the other findings.
+// must take part. It may run under load, and so ignores the other findings.
 func wantReplicasEqual(t *testing.T, at *harness.Node, nodes []*harness.Node) {
 	t.Helper()
 	c := client(t, at, api.ClientOptions{AnswerTimeout: upgradeTimeout})
 	placement, err := c.ClusterPartitions(t.Context())
 	check(t, err)
-	old := slices.DeleteFunc(slices.Clone(nodes), func(n *harness.Node) bool { return runsThisBuild(t, n) || !baseOf(t).release.Before(released.Fourth) })
-	want := len(placement.Partitions) * (len(nodes) - len(old))
+	want := len(placement.Partitions) * len(nodes)
 	var result api.CheckResult
 	check(t, harness.Poll(t.Context(), upgradeTimeout, func() (err error) {
 		if result, err = c.Check(t.Context()); err != nil {
@@ -125,12 +121,9 @@ func wantReplicasEqual(t *testing.T, at *harness.Node, nodes []*harness.Node) {
 				t.Fatalf("the replicas differ: %q", finding.Problems)
 			}
 		}
-		if result.Replicas != want || len(result.Uncompared) != len(old) { // one that is catching up or slow is left out
-			return fmt.Errorf("want %d compared replicas, and %d nodes left out: %+v", want, len(old), result)
+		if result.Replicas != want || len(result.Uncompared) > 0 { // one that is catching up or slow is left out
+			return fmt.Errorf("want %d compared replicas: %+v", want, result)
 		}
 		return nil
 	}))
-	for _, n := range old {
-		wantWords(t, strings.Join(result.Uncompared, "\n"), "node "+n.ID)
-	}
 }

@@ -25,11 +25,7 @@ func TestUpgradeAndReturn(t *testing.T) {
 	r.load.awaitProgress(t)
 	r.exercise("old")
 
-	first := api.UpgradeMixed
-	if baseOf(t).held {
-		first = api.UpgradeHeld
-	}
-	r.switchBuild(n1, current, n1.Stop, first)
+	r.switchBuild(n1, current, n1.Stop, api.UpgradeMixed)
 	wantFinishRefused(t, n1, n2)
 	holdUpgrade(t, n1, true) // two of the three replicas that store it run the previous release
 	r.switchBuild(n2, current, n2.Kill, api.UpgradeHeld)
@@ -86,12 +82,11 @@ type roundTrip struct {
 // startRoundTrip starts three nodes of the previous release, and the load.
 func startRoundTrip(t *testing.T) *roundTrip {
 	t.Helper()
-	s := &gateStore{upgradeBase: baseOf(t), keyFile: filepath.Join(t.TempDir(), "keys"), webhooks: startWebhookSink(t, inject.Env{})}
+	s := &gateStore{upgradeBase: latestBase(), keyFile: filepath.Join(t.TempDir(), "keys"), webhooks: startWebhookSink(t, inject.Env{})}
 	s.webhooks.accept()
 	writeMasterKey(t, previousBinary(t), s.keyFile)
-	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: s.founder(t), S3: true,
+	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: previousBinary(t), S3: true,
 		Args: []string{gateChunkFlag, "--encryption-key-file", s.keyFile}})
-	s.enter(t, c)
 	s.nodes, s.s3Address = c.Nodes, c.Nodes[0].S3
 	s.connect(t, c.Nodes[0])
 	return &roundTrip{t: t, began: time.Now(), cluster: c, load: startUpgradeLoad(t, c), features: startFeatures(t, s)}

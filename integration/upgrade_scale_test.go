@@ -110,9 +110,13 @@ func verifyAddedPartition(t *testing.T, f recordFixture) {
 // A split needs so many names that it is no row of recordKinds. The previous release also reads what
 // this build has changed in the fragments.
 func TestReleasedSplitDirectoryOpensWhole(t *testing.T) {
+	verifyReleasedSplitDirectory(t, latestBase())
+}
+
+func verifyReleasedSplitDirectory(t *testing.T, base upgradeBase) {
 	need.Long(t)
 	need.FUSE(t)
-	s := &gateStore{upgradeBase: baseOf(t)}
+	s := &gateStore{upgradeBase: base}
 	c := s.startReleasedCluster(t)
 	f := recordFixture{s, writeSplitDirectory(t, s)}
 	verify := func(suffix string) {
@@ -120,7 +124,7 @@ func TestReleasedSplitDirectoryOpensWhole(t *testing.T) {
 		verifySplitDirectory(t, f, suffix)
 		check(t, s.mount.Unmount())
 	}
-	restartWithBuild(t, c, previousBinary(t), (*harness.Node).Stop) // which flushes the split to Badger's tables
+	restartWithBuild(t, c, s.founder(t), (*harness.Node).Stop) // which flushes the split to Badger's tables
 	changeSplitDirectory(t, f, inWAL)
 	restartWithBuild(t, c, bin(t), (*harness.Node).Kill)
 	verify("open")

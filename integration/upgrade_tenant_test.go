@@ -15,9 +15,8 @@ import (
 // TestUpgradeUnderTenants upgrades the nodes while the mounts of a user of one bucket, of both
 // builds, keep working. Afterwards the user reaches by inode ID what is in that bucket, and no more.
 func TestUpgradeUnderTenants(t *testing.T) {
-	from := baseOf(t).release
 	need.FUSE(t)
-	oldBinary, newBinary := releasedBinary(t, from), bin(t)
+	oldBinary, newBinary := previousBinary(t), bin(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: oldBinary, Auth: true})
 	as := deployBucket(t, c.Nodes[0], harness.Bucket{Tenant: true, Quota: true}, mountLoadBucket)
 	all := mountWithBinary(t, oldBinary, c.Endpoints(0), "", deployBucket(t, c.Nodes[0], harness.Bucket{}, "other"))

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -23,10 +22,9 @@ const upgradeTimeout = 2 * time.Minute
 // mounts of both builds keep writing. No operation fails, every client makes progress with every
 // mix of builds, and no acknowledged write is lost.
 func TestUpgrade(t *testing.T) {
-	from := baseOf(t).release
 	need.FUSE(t)
 	seed := testrand.Seed(t)
-	oldBinary, newBinary := releasedBinary(t, from), bin(t)
+	oldBinary, newBinary := previousBinary(t), bin(t)
 
 	// Tracing is on, so requests between nodes carry trace context. Every export fails.
 	collector := httptest.NewServer(http.NotFoundHandler())
@@ -43,12 +41,9 @@ func TestUpgrade(t *testing.T) {
 	}
 	oldMount := startMountLoad(t, "old", mountWithBinary(t, oldBinary, c.Endpoints(0), mountLoadBucket))
 	newMount := startMountLoad(t, "new", mountWithBinary(t, newBinary, c.Endpoints(1), mountLoadBucket))
-	mounts := []*mountLoad{oldMount, newMount}
-	if from != released.First {
-		mounts = append(mounts,
-			startMountLoad(t, "old-writeback", mountWithBinary(t, oldBinary, c.Endpoints(2), mountLoadBucket, "--writeback")),
-			startMountLoad(t, "new-writeback", mountWithBinary(t, newBinary, c.Endpoints(0), mountLoadBucket, "--writeback")))
-	}
+	mounts := []*mountLoad{oldMount, newMount,
+		startMountLoad(t, "old-writeback", mountWithBinary(t, oldBinary, c.Endpoints(2), mountLoadBucket, "--writeback")),
+		startMountLoad(t, "new-writeback", mountWithBinary(t, newBinary, c.Endpoints(0), mountLoadBucket, "--writeback"))}
 	l := startLoad(t, c, 3, seed)
 	defer l.end()
 

@@ -59,13 +59,9 @@ func (n *Node) adopt(s *control.State) {
 	if err := n.dir.AdoptPeers(s); err != nil {
 		n.log.Warn("this node would create a second cluster if it lost its directories: give it --join from now on", "error", err)
 	}
-	if n.dir.Allows(formats.Packs) {
+	if n.dir.Allows(formats.Baseline) { // until then, chunks that replace a dead node's are files of format 1
 		n.chunks.EnablePacks()
-	}
-	if n.dir.Allows(formats.PagedChunks) {
 		n.chunks.EnablePages()
-	}
-	if n.dir.Allows(formats.ManyDisks) {
 		n.chunks.EnableShardPacks()
 		n.enableChunkCache()
 	}

@@ -67,5 +67,5 @@ func (n *Node) onRestore(p *txn.Partition, applied uint64) {
 
 // usesLeases reports whether reads may rely on leader leases.
 func (n *Node) usesLeases() bool {
-	return !n.cfg.NoLeaderLeases && n.cluster.Uses(formats.LeaderLeases)
+	return !n.cfg.NoLeaderLeases && n.cluster.Uses(formats.Baseline)
 }

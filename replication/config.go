@@ -130,7 +130,8 @@ func (c *Config) complete() error {
 	def(&c.MetadataReserve, DefaultMetadataReserve)
 	c.adaptiveRepair = c.adaptiveRepair || c.hooks.AdaptiveRepair || c.RepairRate == 0
 	def(&c.RepairRate, DefaultRepairRate)
-	c.versions = cmp.Or(c.hooks.Versions, [2]uint64{transport.MinVersion, cmp.Or(c.Env.Protocol, transport.MaxVersion)})
+	newest := cmp.Or(c.Env.Protocol, transport.MaxVersion)
+	c.versions = cmp.Or(c.hooks.Versions, [2]uint64{min(transport.MinVersion, newest), newest})
 	if c.Env.ChunkGroups == 0 {
 		c.Env.ChunkGroups = chunkGroups
 	}

@@ -13,9 +13,27 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// jobTable returns the background jobs, by name. docs/operate/jobs.md describes them.
+type tasks = []jobs.Task
+
+// membershipJobs returns the jobs that also run below formats.Baseline.
+func (n *Node) membershipJobs() []jobs.Job {
+	return []jobs.Job{
+		{Name: "disks", Summary: "Checks the disks and measures their space", Required: "a node must notice a full or failed disk",
+			Tasks: append(n.disks.Tasks(), n.diskSet.Task(n.background.Context(), n.onDisksChanged))},
+		// The reconciler changes the members of Raft groups, and so has a loop of its own. This job reports for it.
+		{Name: "placement", Summary: "Moves replicas and chunks to their planned nodes", Unit: "moves",
+			Required: "it replaces failed nodes; the settings moves and repair-rate slow it down",
+			Tasks:    tasks{{Every: 10 * time.Second, Backlog: n.movesLeft, Run: func(context.Context) error { return n.steward.Failure() }}}},
+		{Name: "repair", Summary: "Fetches missing and damaged chunks", Unit: "chunks",
+			Required: "data would stay short of copies; the setting repair-rate slows it down",
+			Tasks:    tasks{n.repair.CompareTask(), n.repair.AdvanceTask(), n.repair.DamageTask()}},
+		{Name: "settings", Summary: "Reloads the cluster's secrets and the pauses of jobs", Required: "it resumes the other jobs",
+			Tasks: tasks{n.secrets.Task(), n.admin.PausesTask()}},
+	}
+}
+
+// jobTable returns the other jobs, by name. docs/operate/jobs.md describes all.
 func (n *Node) jobTable() []jobs.Job {
-	type tasks = []jobs.Task
 	const awaited = "requests wait for it"
 	return []jobs.Job{
 		{Name: jobs.Check, Summary: "Checks the consistency of the store on request", Unit: "partitions"},
@@ -26,8 +44,6 @@ func (n *Node) jobTable() []jobs.Job {
 				return errors.Join(n.buckets.EndLeftSettings(ctx), n.buckets.DropEndedWebhooks(ctx, n.cluster.Earliest()))
 			}}}},
 		{Name: "disk-balance", Summary: "Moves chunks from a node's full disks to its empty ones", Unit: "bytes", Tasks: tasks{n.balanceTask()}},
-		{Name: "disks", Summary: "Checks the disks and measures their space", Required: "a node must notice a full or failed disk",
-			Tasks: append(n.disks.Tasks(), n.diskSet.Task(n.background.Context(), n.onDisksChanged))},
 		{Name: jobs.Garbage, Summary: "Frees the space of deleted and replaced data", Unit: "records"},
 		{Name: "labels", Summary: "Verifies which bucket each file belongs to", Required: awaited, Tasks: tasks{n.labels.Task()}},
 		{Name: jobs.Lifecycle, Summary: "Deletes what lifecycle rules expire", Unit: "buckets"},
@@ -45,21 +61,12 @@ func (n *Node) jobTable() []jobs.Job {
 			First: chunks.PackInterval, Every: chunks.PackInterval, MaxRetry: 10 * time.Second, Blocked: n.cluster.WhyGCPaused, // an operator may be copying them
 			Run: func(ctx context.Context) error { return n.chunks.Compact(ctx, n.content.RewritePacer.Wait) }}}},
 		{Name: "path-cache", Summary: "Forgets which partitions have cached a path", Tasks: tasks{n.paths.ExpiryTask()}},
-		// The reconciler changes the members of Raft groups, and so has a loop of its own. This job reports for it.
-		{Name: "placement", Summary: "Moves replicas and chunks to their planned nodes", Unit: "moves",
-			Required: "it replaces failed nodes; the settings moves and repair-rate slow it down",
-			Tasks:    tasks{{Every: 10 * time.Second, Backlog: n.movesLeft, Run: func(context.Context) error { return n.steward.Failure() }}}},
 		{Name: "quotas", Summary: "Takes back reserved space that is not used", Required: awaited, Tasks: n.quota.Tasks()},
 		{Name: "recount", Summary: "Recounts references after a recovery", Required: awaited, Tasks: n.recount.Tasks()},
-		{Name: "repair", Summary: "Fetches missing and damaged chunks", Unit: "chunks",
-			Required: "data would stay short of copies; the setting repair-rate slows it down",
-			Tasks:    tasks{n.repair.CompareTask(), n.repair.AdvanceTask(), n.repair.DamageTask()}},
 		{Name: "rewrite", Summary: "Applies a bucket's storage scheme and encryption to existing files", Unit: "files",
 			Tasks: tasks{n.rewriter.WalkTask(), n.rewriter.ReencodeTask()}},
 		{Name: "scrub", Summary: "Verifies the checksums of all chunks", Unit: "bytes", Tasks: tasks{n.repair.ScrubTask()}},
 		{Name: "sessions", Summary: "Forgets clients that have been away for a day", Tasks: tasks{n.gc.SessionsTask(reclaim.JanitorInterval)}},
-		{Name: "settings", Summary: "Reloads the cluster's secrets and the pauses of jobs", Required: "it resumes the other jobs",
-			Tasks: tasks{n.secrets.Task(), n.admin.PausesTask()}},
 		{Name: "snapshot-cleanup", Summary: "Frees the space that snapshots no longer need", Unit: "records", Tasks: tasks{n.snapshots.PruneTask()}},
 		{Name: jobs.Schedules, Summary: "Takes and expires scheduled snapshots", Unit: "buckets"},
 		{Name: "snapshot-scope", Summary: "Stops keeping changes that no snapshot needs", Required: awaited, Tasks: n.snapshots.CutTasks()},

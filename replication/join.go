@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/access"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -71,6 +72,9 @@ func (n *Node) openTransport() (err error) {
 	})
 	if err != nil {
 		return err
+	}
+	if n.dir.IsOutdated() {
+		n.setOutdated(true)
 	}
 	n.cluster.Net.HandleHTTP(n.copies.Handler())
 	n.pins.Serve(n.cluster.Net)
@@ -298,7 +302,7 @@ const oldestRecord = 1
 // connections negotiate the versions that the nodes really speak.
 func (n *Node) recordedVersions() control.Versions {
 	v := control.Versions{Min: n.cfg.versions[0], Max: n.cfg.versions[1]}
-	if v.Min == transport.MinVersion {
+	if v.Min <= transport.MinVersion {
 		v.Min = oldestRecord
 	}
 	return v
@@ -339,6 +343,9 @@ func (n *Node) reportWaiting(what string, err error) {
 	}
 	if err != nil {
 		what += " (" + err.Error() + ")"
+	}
+	if n.outdated.Load() {
+		what = upgrade.Unfinished + ": " + upgrade.WaysOn + ". For now, " + what
 	}
 	n.cfg.Waiting(what)
 }

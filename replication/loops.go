@@ -5,20 +5,25 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// startLoops starts the jobs, except for the tasks of startServing, and the loops that are no jobs:
-// those of leases, recalls and the nodes' reports to each other.
-func (n *Node) startLoops() {
+// startMembership starts what a cluster needs to report its state and to replace a dead node. It works in
+// the formats of every release.
+func (n *Node) startMembership() {
 	n.background.Go(n.peers.Run)
 	n.background.Go(n.users.KeepFresh)
 	n.background.Go(n.watchControlLeader)
 	n.background.Go(n.watchReplicas)
 	n.background.Go(n.admin.RunLeadershipShedding)
 	n.background.Go(n.repair.RunPacing)
+	n.background.Go(func() { n.copies.Run(n.background.Context()) })
+	n.jobs.Start(n.background.Context(), n.membershipJobs()...)
+}
+
+// startLoops starts the other jobs, except for the tasks of startServing, and the loops of leases and recalls.
+func (n *Node) startLoops() {
 	n.background.Go(n.events.RunFeeds)
 	n.background.Go(n.delegations.RunSweeper)
 	n.background.Go(n.locks.ExpireLeases)
 	n.background.Go(n.locks.DetectDeadlocks)
-	n.background.Go(func() { n.copies.Run(n.background.Context()) })
 	n.background.Go(func() { n.pins.Run(n.background.Context()) })
 	n.jobs.Start(n.background.Context(), n.jobTable()...)
 	n.adopting.Lock()

@@ -66,6 +66,7 @@ type Node struct {
 	looping     int        // the partitions whose tasks were started
 
 	ready, closing atomic.Bool
+	outdated       atomic.Bool // see setOutdated
 	vitals         vitals.Watcher
 	followsPeers   atomic.Bool  // see followPeersState
 	leaderless     atomic.Int64 // consecutive checks that found no leader of the control group
@@ -120,6 +121,10 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	_ = n.disks.CheckReserve() // the job disks tries again
 	if hooks.Starting != nil {
 		hooks.Starting(n, cfg, n.parts())
+	}
+	n.startMembership()
+	if err := n.awaitBaseline(ctx); err != nil {
+		return nil, err
 	}
 	n.startLoops()
 	if err := n.awaitDirectories(ctx, controlIndex); err != nil {
@@ -178,7 +183,7 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if n.dir.SealedFor() >= formats.ManyDisks.Protocol() {
+	if formats.Baseline.In(n.dir.SealedFor()) {
 		n.enableChunkCache()
 	}
 	if n.diskSet, err = disks.Open(ctx, n.dir, n.chunks); err != nil {

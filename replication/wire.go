@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -370,15 +369,11 @@ func (n *Node) handleCalls() {
 	n.clients.HandleCalls()
 	n.load.HandleCalls()
 	n.growth.HandleCalls()
-	if formats.Revisions.In(n.cfg.versions[1]) { // a test may play an earlier release
-		n.upgrade.HandleCalls()
-		n.checker.HandleCalls()
-		n.recount.HandleCalls()
-		n.faults.HandleCalls()
-	}
-	if formats.Rules24.In(n.cfg.versions[1]) {
-		n.checker.HandleWork()
-	}
+	n.upgrade.HandleCalls()
+	n.checker.HandleCalls()
+	n.checker.HandleWork()
+	n.recount.HandleCalls()
+	n.faults.HandleCalls()
 }
 
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.

@@ -142,7 +142,7 @@ func (d *Door) admit(c *gin.Context, h func(*gin.Context) error) error {
 	if err != nil {
 		return err
 	}
-	if err := d.s.starting(); err != nil {
+	if err := d.s.starting(c); err != nil {
 		return err
 	}
 	return d.s.run(c, h)

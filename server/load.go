@@ -18,11 +18,11 @@ func isLoad(path string, t rest.Traffic) bool {
 
 // beginLoad counts a request as in flight, if there is a node yet. Then endLoad must follow.
 func (s *Server) beginLoad() bool {
-	attached := s.attached.Load()
-	if attached {
+	serving := s.serving.Load()
+	if serving {
 		s.node.BeginRequest()
 	}
-	return attached
+	return serving
 }
 
 // endLoad adds a request that has ended to the history of the node, of its user and of its bucket.

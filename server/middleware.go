@@ -116,7 +116,7 @@ func (s *Server) admit(c *gin.Context, t rest.Traffic, h rest.Handler) error {
 		return err
 	}
 	if t != rest.Exempt {
-		if err := s.starting(); err != nil {
+		if err := s.starting(c); err != nil {
 			return err
 		}
 	}
@@ -154,7 +154,7 @@ func (s *Server) authorized(path string, t rest.Traffic, n rest.Need, h rest.Han
 	}
 	inBucket := isInBucket(path, n)
 	return func(c *gin.Context) error {
-		if err := s.starting(); err != nil {
+		if err := s.starting(c); err != nil {
 			return err
 		}
 		who, err := s.authority.Authenticate(c.Request)

@@ -3997,7 +3997,7 @@ components:
       additionalProperties: false
       properties:
         raised: {type: integer, description: counts raised so far}
-        waits_for_upgrade: {type: boolean, description: the remaining counts can be raised only once the upgrade is finished}
+        waits_for_upgrade: {type: boolean, description: always false}
         directories_unchecked: {type: boolean, description: a directory that was being moved may still have two names for the same files}
     Settings:
       type: object

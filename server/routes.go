@@ -60,6 +60,21 @@ type families struct {
 
 // Attach gives a server that was created without a node the one that it serves. Call it once.
 func (s *Server) Attach(node *replication.Node) {
+	if !s.attached.Load() {
+		s.AttachForUpgrade(node)
+	}
+	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})
+	s.serving.Store(true)
+}
+
+// upgradeRoutes are those of a node that waits for the upgrade of an older store.
+var upgradeRoutes = []string{
+	"GET /cluster", "GET /cluster/nodes", "GET /cluster/partitions", "GET /cluster/settings", "DELETE /cluster/nodes/:node",
+	"GET /cluster/upgrade", "POST /cluster/upgrade/finish", "PUT /cluster/upgrade/hold", "DELETE /cluster/upgrade/hold",
+}
+
+// AttachForUpgrade serves only the upgradeRoutes, until Attach. See replication.WithAdministration.
+func (s *Server) AttachForUpgrade(node *replication.Node) {
 	f, keys := &s.families, snapview.Keys{Node: node}
 	s.node, s.authority = node, auth.New(node)
 	s.clusterID, s.nodeTag = []string{node.ClusterID()}, []string{chunkhint.Tag(node.NodeID())}
@@ -84,7 +99,6 @@ func (s *Server) Attach(node *replication.Node) {
 	f.login = login.Service{Node: node, IO: s.io, Authority: s.authority, SignIn: s.signIn}
 	f.invitations = invitations.Service{Node: node, IO: s.io, CheckKey: users.CheckGenerated, NodeSecrets: s.opts.NodeSecrets, S3Address: s.opts.S3Address}
 	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
-	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})
 	node.ShareCertificateExpiry(func() replication.CertificateExpiry { return replication.CertificateExpiry(s.certificateExpiry()) })
 	node.ShareScheduler(s.admission.Scheduler())
 	s.attached.Store(true)
@@ -92,7 +106,7 @@ func (s *Server) Attach(node *replication.Node) {
 
 // monitoredNode returns the node, or nil while it starts.
 func (s *Server) monitoredNode() monitor.Node {
-	if !s.attached.Load() {
+	if !s.serving.Load() {
 		return nil
 	}
 	return s.node
@@ -137,7 +151,7 @@ func (s *Server) unsupported(c *gin.Context, status int, message string) error {
 // healthz is GET /healthz: the process responds.
 func (s *Server) healthz(c *gin.Context) error {
 	h := api.Health{Status: "ok", Certificate: s.certificateExpiry()}
-	if s.attached.Load() {
+	if s.serving.Load() {
 		h.FailedDisks, h.FailingMirrors, h.FailingJobs = s.node.FailedDisks(), s.node.FailingMirrors(), len(s.node.FailingJobs())
 		h.Metadata = string(s.node.MetadataStatus().State)
 		var faults []string
@@ -154,7 +168,7 @@ func (s *Server) readyz(c *gin.Context) error {
 	if s.closing.Err() != nil {
 		return object.Errorf(object.KindUnavailable, "the server is shutting down")
 	}
-	if err := s.starting(); err != nil {
+	if err := s.starting(c); err != nil {
 		return err
 	}
 	if err := s.node.Ready(); err != nil {

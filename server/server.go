@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -141,7 +142,9 @@ type Server struct {
 
 	parameters map[string][]parameter // of queries, by operation
 
-	attached  atomic.Bool // Attach has set the fields of this group
+	serving atomic.Bool // Attach has been called
+
+	attached  atomic.Bool // the fields of this group are set
 	node      *replication.Node
 	authority *auth.Authority
 	guard     *guard.Guard
@@ -196,9 +199,9 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 	return s, nil
 }
 
-// starting is the error of a node that does not serve yet; nil once it is there.
-func (s *Server) starting() error {
-	if s.attached.Load() {
+// starting returns an error if the node cannot serve a request yet.
+func (s *Server) starting(c *gin.Context) error {
+	if s.serving.Load() || s.attached.Load() && slices.Contains(upgradeRoutes, c.Request.Method+" "+c.FullPath()) {
 		return nil
 	}
 	if s.opts.Waiting != nil {

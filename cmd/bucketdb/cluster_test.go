@@ -27,11 +27,10 @@ func TestHealthNamesARecountAndAFullNode(t *testing.T) {
 	t.Parallel()
 	for want, s := range map[string]api.Cluster{
 		"being recounted after a recovery (3 raised": {Progress: api.Progress{Recount: &api.Recount{Raised: 3}}},
-		"remove neither":                    {Progress: api.Progress{Recount: &api.Recount{DirectoriesUnchecked: true}}},
-		"'bucketdb cluster upgrade finish'": {Progress: api.Progress{Recount: &api.Recount{WaitsForUpgrade: true}}},
-		"disk d of n1 needs attention":      {Disks: []api.Disk{{ID: "d", Node: "n1", State: "ok", Problem: "it is out of inodes"}}},
-		"n1 is full":                        {Nodes: []api.ClusterNode{{ID: "n1", Full: true}}},
-		"n2 is full":                        {Nodes: []api.ClusterNode{{ID: "n2", Usage: api.Usage{TotalBytes: 1 << 30, FreeBytes: 1 << 20}}}},
+		"remove neither":               {Progress: api.Progress{Recount: &api.Recount{DirectoriesUnchecked: true}}},
+		"disk d of n1 needs attention": {Disks: []api.Disk{{ID: "d", Node: "n1", State: "ok", Problem: "it is out of inodes"}}},
+		"n1 is full":                   {Nodes: []api.ClusterNode{{ID: "n1", Full: true}}},
+		"n2 is full":                   {Nodes: []api.ClusterNode{{ID: "n2", Usage: api.Usage{TotalBytes: 1 << 30, FreeBytes: 1 << 20}}}},
 	} {
 		if got := healthText(s); !strings.Contains(got, want) {
 			t.Errorf("the health is %q, want %q in it", got, want)

@@ -279,7 +279,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	}
 	served := make(chan error, 3)
 	go func() { served <- srv.Serve(ln) }()
-	db, err := bucketdb.Open(ctx, cfg)
+	db, err := bucketdb.Open(replication.WithAdministration(ctx, srv.AttachForUpgrade), cfg)
 	if err != nil && ctx.Err() != nil && !object.IsKind(err, object.KindInvalid) { // wrong settings are wrong all the same
 		logger.Info("stopped before the store was open", "error", err)
 		return s.stop(srv, logger)

@@ -27,9 +27,9 @@ const (
 	// PreviousProtocol is its newest protocol.
 	PreviousProtocol = 24
 
-	// AutomaticProtocol is that of 0.3.0. Up to this version the floor rises by itself, and beyond it
-	// only when an upgrade is finished. So during an open upgrade the floor is PreviousProtocol only
-	// if the upgrade to PreviousRelease was finished.
+	// FirstSealed is the oldest protocol whose upgrade can be held, and for which stores are sealed.
+	FirstSealed = 23
+	// AutomaticProtocol is that of 0.3.0.
 	AutomaticProtocol = 22
 )
 
@@ -95,6 +95,10 @@ const (
 // Newest is a feature of this release: a cluster uses it once its upgrade is finished. It changes
 // with every release, so it must never gate a format.
 const Newest = featureCount - 1
+
+// Baseline is a feature of the previous release. No node serves or runs a job before its cluster has
+// it, so only the apply rules and the code that runs before that gate an older feature.
+const Baseline = Rules24
 
 // row describes a feature.
 type row struct {
@@ -217,7 +221,7 @@ func RevisionOf(protocol uint64) uint64 {
 // gets that format without finishing an upgrade.
 func SealOf(directory int) uint64 {
 	for _, r := range table {
-		if r.directory == directory && r.protocol > AutomaticProtocol {
+		if r.directory == directory && r.protocol >= FirstSealed {
 			return r.protocol
 		}
 	}

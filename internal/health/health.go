@@ -129,8 +129,5 @@ func recountText(r api.Recount) string {
 	if r.DirectoriesUnchecked {
 		return "a directory that was moved shortly before the recovery may have two names for the same files (remove neither: the setting hold refuses all removals meanwhile)"
 	}
-	if r.WaitsForUpgrade {
-		return "the recovery has left counts too low and no space is freed until 'bucketdb cluster upgrade finish' lets them be raised"
-	}
 	return fmt.Sprintf("references are being recounted after a recovery (%d raised so far) and no space is freed until then", r.Raised)
 }

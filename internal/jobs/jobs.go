@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -108,6 +109,7 @@ func (r *Runner) Start(ctx context.Context, table ...Job) {
 			r.Go(func() { added.loop(ctx) })
 		}
 	}
+	slices.SortStableFunc(r.jobs, func(a, b *job) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // Work runs a further task of a started job, until ctx ends or a run returns ErrDone.

@@ -27,8 +27,8 @@ type LinkDeficit struct {
 	In object.InodeID `cbor:"3,keyasint,omitempty"`
 }
 
-// BucketFor returns the bucket in which the file's next link counts. 0 is its own.
-func (d LinkDeficit) BucketFor(file *object.Inode) object.InodeID {
+// bucketFor returns the bucket in which the file's next link counts. 0 is its own.
+func (d LinkDeficit) bucketFor(file *object.Inode) object.InodeID {
 	if file.IsIn(d.In) {
 		return 0
 	}
@@ -75,7 +75,7 @@ func (s *state) raiseLinks(d LinkDeficit) {
 	}
 	revived := r.I.Nlink == 0
 	for range d.Links {
-		r.addLink(false, d.BucketFor(&r.I))
+		r.addLink(false, d.bucketFor(&r.I))
 	}
 	if revived {
 		r.Linkable, r.Unlinked, r.MayBeOpen, r.Uncharged = false, false, false, 0

@@ -21,9 +21,9 @@ const (
 	unlinking
 	// notifying operations carry their request's outbox events.
 	notifying
-	// raisesFloor marks a client's changes, the first of which raises the protocol floor to
-	// formats.UnifiedRules.
-	raisesFloor
+	// administrative marks what a cluster needs to start, to replace a node and to finish an upgrade. It is
+	// all that a node proposes below formats.Baseline.
+	administrative
 	// needsSession marks operations that are not even replayed once their session has ended.
 	needsSession
 	// passesFreeze marks operations that do not wait for the creation of a snapshot.
@@ -226,9 +226,8 @@ func (c *Command) Unlinks() bool { return c.has(unlinking) }
 // transaction.
 func (c *Command) Names() bool { return c.has(notifying) }
 
-// RaisesFloor reports whether the command's proposer first raises the protocol floor to
-// formats.UnifiedRules.
-func (c *Command) RaisesFloor() bool { return c.has(raisesFloor) }
+// IsAdministrative reports whether a node may propose the command below formats.Baseline.
+func (c *Command) IsAdministrative() bool { return c.has(administrative) }
 
 // Check refuses a command that brings more attributes than one inode may have. Only the partition
 // knows those that the inode has already.

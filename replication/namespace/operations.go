@@ -19,38 +19,39 @@ const (
 // commandOps are the operations that an entry has by itself. The frequent ones come first.
 var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 	// Names and content
-	op(func(c *Command) *Put { return c.Put }, withoutTx((*state).put), (*Put).footprint, growing|notifying|raisesFloor).
+	op(func(c *Command) *Put { return c.Put }, withoutTx((*state).put), (*Put).footprint, growing|notifying).
 		bringing(func(c *Command) int { return c.Put.attributes() }),
-	op(func(c *Command) *Splice { return c.Splice }, (*state).splice, (*Splice).footprint, raisesFloor).
+	op(func(c *Command) *Splice { return c.Splice }, (*state).splice, (*Splice).footprint, ordinary).
 		with(func(c *Command) trait { return growing.when(!c.Splice.isHole()) }).
 		bringing(func(c *Command) int { return c.Splice.Attr.attributes() }),
 	op(func(c *Command) *Unlink { return c.Unlink }, withoutTx((*state).unlink), (*Unlink).footprint, unlinking|notifying),
-	op(func(c *Command) *SetAttr { return c.SetAttr }, (*state).setAttr, (*SetAttr).footprint, raisesFloor).
+	op(func(c *Command) *SetAttr { return c.SetAttr }, (*state).setAttr, (*SetAttr).footprint, ordinary).
 		with(func(c *Command) trait {
 			return growing.when(c.SetAttr.SetMeta) | notifying.when(c.SetAttr.changesMarker())
 		}).
 		with(func(c *Command) trait { return passesFence.when(c.SetAttr.followsRename()) }).
 		bringing(func(c *Command) int { return c.SetAttr.attributes() }),
-	op(func(c *Command) *Batch { return c.Batch }, (*state).applyBatch, (*Batch).footprint, notifying|raisesFloor).
+	op(func(c *Command) *Batch { return c.Batch }, (*state).applyBatch, (*Batch).footprint, notifying).
 		with(func(c *Command) trait { return c.Batch.traits() }).
 		bringing(func(c *Command) int { return c.Batch.attributes() }),
-	op(func(c *Command) *Move { return c.Move }, (*state).move, (*Move).footprint, notifying|raisesFloor),
+	op(func(c *Command) *Move { return c.Move }, (*state).move, (*Move).footprint, notifying),
 	op(func(c *Command) *LinkHere { return c.LinkHere }, (*state).linkHere, (*LinkHere).footprint, growing|notifying),
-	op(func(c *Command) *MakeDir { return c.MakeDir }, (*state).makeDir, (*MakeDir).footprint, notifying|raisesFloor).
+	op(func(c *Command) *MakeDir { return c.MakeDir }, (*state).makeDir, (*MakeDir).footprint, notifying).
 		with(func(c *Command) trait { return growing.when(!c.MakeDir.Birth.ForRemoval) }),
 	op(func(c *Command) *SetXattr { return c.SetXattr }, (*state).setXattr, (*SetXattr).footprint, ordinary).
-		with(func(c *Command) trait { return growing.when(!c.SetXattr.Remove) }),
+		with(func(c *Command) trait { return growing.when(!c.SetXattr.Remove) }).
+		with(func(c *Command) trait { return administrative.when(c.SetXattr.Inode == object.RootInode) }),
 	op(func(c *Command) *Accessed { return c.Accessed }, (*state).accessed, untouched, repeatable),
-	op(func(c *Command) *Tmpfile { return c.Tmpfile }, (*state).tmpfile, untouched, repeatable|growing|raisesFloor).
+	op(func(c *Command) *Tmpfile { return c.Tmpfile }, (*state).tmpfile, untouched, repeatable|growing).
 		dependingOn(func(c *Command) object.InodeID { return c.Tmpfile.Dir }, tenantGuard|fenceGuard),
 	op(func(c *Command) *Draft { return c.Draft }, (*state).draft, untouched, growing).
 		dependingOn(func(c *Command) object.InodeID { return c.Draft.Inode }, fenceGuard),
-	op(func(c *Command) *Publish { return c.Publish }, (*state).publish, (*Publish).footprint, raisesFloor).
+	op(func(c *Command) *Publish { return c.Publish }, (*state).publish, (*Publish).footprint, ordinary).
 		with(func(c *Command) trait { return passesFence.when(c.Publish.Discard) }).
 		bringing(func(c *Command) int { return c.Publish.Attr.attributes() }),
 
 	// Two-phase commit. The footprint of a Finish is in its transaction's record.
-	op(func(c *Command) *Prepare { return c.Prepare }, (*state).prepare, (*Prepare).footprint, raisesFloor).
+	op(func(c *Command) *Prepare { return c.Prepare }, (*state).prepare, (*Prepare).footprint, ordinary).
 		with(func(c *Command) trait { return c.Prepare.traits() }),
 	op(func(c *Command) *Decide { return c.Decide }, (*state).decide, decisionOps.footprint, ordinary).
 		with(func(c *Command) trait { return decisionOps.traits(c.Decide) }).
@@ -66,7 +67,7 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 		bringing(func(c *Command) int { return object.AttributeBytes(nil, c.NewUpload.Rec.Node.Meta) }),
 	op(func(c *Command) *PutPart { return c.PutPart }, (*state).putPart, untouched, growing),
 	op(func(c *Command) *EndUpload { return c.EndUpload }, (*state).endUpload, untouched, ordinary),
-	op(func(c *Command) *RefuseUpload { return c.Refuse }, (*state).refuseUpload, untouched, repeatable),
+	op(func(c *Command) *RefuseUpload { return c.Refuse }, (*state).refuseUpload, untouched, repeatable|administrative),
 	op(func(c *Command) *Reclaim { return c.Reclaim }, (*state).reclaim, untouched, repeatable),
 	op(func(c *Command) *Keep { return c.Keep }, (*state).keep, untouched, ordinary),
 	op(func(c *Command) *Released { return c.Released }, (*state).released, untouched, repeatable),
@@ -89,7 +90,7 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 	op(func(c *Command) *SetLease { return c.SetLease }, (*state).setLease, untouched, repeatable),
 	op(func(c *Command) *EndSession { return c.EndSession }, (*state).endSession, untouched, repeatable),
 	op(func(c *Command) *EndSessions { return c.EndSessions }, (*state).endSessions, untouched, repeatable),
-	op(func(c *Command) *Fence { return c.Fence }, (*state).fenceWithoutToken, untouched, ordinary),
+	op(func(c *Command) *Fence { return c.Fence }, (*state).fenceWithoutToken, untouched, administrative),
 	op(func(c *Command) *Unclaim { return c.Unclaim }, (*state).unclaim, (*Unclaim).footprint, repeatable|passesFreeze|passesFence),
 	op(func(c *Command) *TakeClaims { return c.TakeClaims }, (*state).takeClaims, (*TakeClaims).footprint, repeatable|growing),
 
@@ -118,10 +119,10 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 		with(func(c *Command) trait { return repeatable.when(c.Mirror.Fence != nil) }),
 
 	// The cluster
-	op(func(c *Command) *Init { return c.Init }, (*state).init, untouched, repeatable),
+	op(func(c *Command) *Init { return c.Init }, (*state).init, untouched, repeatable|administrative),
 	op(func(c *Command) *RaiseCounts { return c.RaiseCounts }, (*state).raiseCounts, (*RaiseCounts).footprint, passesFence),
 	op(func(c *Command) *[]byte { return valueIf(c.Control != nil, &c.Control) },
-		func(s *state, data *[]byte) *Result { return s.control(*data) }, untouched, repeatable),
+		func(s *state, data *[]byte) *Result { return s.control(*data) }, untouched, repeatable|administrative),
 }}
 
 // decisionOps are the operations that commit a transaction.

@@ -67,11 +67,11 @@ func TestTraitsOfNestedOperations(t *testing.T) {
 		command *Command
 		want    trait
 	}{
-		"batch":             {&Command{Batch: batch}, notifying | raisesFloor | unlinking | growing},
+		"batch":             {&Command{Batch: batch}, notifying | unlinking | growing},
 		"deciding batch":    {&Command{Decide: &Decide{Batch: batch}}, notifying | unlinking | growing},
-		"relabeling":        {prepare(Half{Recount: &Recount{}}), raisesFloor | passesFence},
-		"move to a bucket":  {prepare(Half{Recount: &Recount{}}, Half{Moving: &Moving{}}), raisesFloor},
-		"move and whiteout": {prepare(Half{Moving: &Moving{Whiteout: &object.Inode{}}}), raisesFloor | growing},
+		"relabeling":        {prepare(Half{Recount: &Recount{}}), passesFence},
+		"move to a bucket":  {prepare(Half{Recount: &Recount{}}, Half{Moving: &Moving{}}), ordinary},
+		"move and whiteout": {prepare(Half{Moving: &Moving{Whiteout: &object.Inode{}}}), growing},
 	} {
 		if got := commandOps.traits(test.command); got != test.want {
 			t.Errorf("%s: got %08b, want %08b", name, got, test.want)

@@ -12,9 +12,19 @@ import (
 // A peer with another revision of that version loses its calls too: its registration names no
 // revision, and would succeed.
 func (n *Node) SetFloor(version uint64) {
-	if n.floor.Swap(version) == version {
-		return
+	if n.floor.Swap(version) != version {
+		n.closeUnfit()
 	}
+}
+
+// RefuseOlder ends all traffic with peers that lack this node's newest version, or allows it again. They
+// get the reason, and treat this node as down. nil allows them.
+func (n *Node) RefuseOlder(reason *string) {
+	n.refusal.Store(reason)
+	n.closeUnfit()
+}
+
+func (n *Node) closeUnfit() {
 	for _, w := range n.wires() {
 		if peer := w.greeting.Load(); peer != nil && n.fitsFloor(peer) != nil {
 			_ = w.Close() // its user dials again, and is told why
@@ -35,7 +45,9 @@ func (n *Node) fitsFloor(peer *hello) error {
 	if floor == n.opt.Versions[1] {
 		revision = n.opt.revision
 	}
-	switch {
+	switch reason := n.refusal.Load(); {
+	case reason != nil && peer.max < n.opt.Versions[1]:
+		return object.Errorf(object.KindVersion, "node %s does not work beside node %s, which runs %s: %s", n.opt.Node, peer.peer.Node, known(peer.release), *reason)
 	case peer.max < floor && peer.role != roleCall:
 		return object.Errorf(object.KindVersion, "node %s supports protocol versions up to %d, but the cluster uses version %d: upgrade it",
 			peer.peer.Node, peer.max, floor)

@@ -50,10 +50,10 @@ func decodeHello(payload []byte) (hello, error) {
 	if r.byte() == 1 {
 		h.err = r.error()
 	}
-	if r.err == nil && len(r.b) > 0 { // nodes of builds before say nothing here
+	if r.err == nil && len(r.b) > 0 { // a release that lacks these is told why it is refused
 		h.features = r.uvarint()
 	}
-	if r.err == nil && len(r.b) > 0 { // since release 0.4.0
+	if r.err == nil && len(r.b) > 0 {
 		h.revision = r.uvarint()
 	}
 	return h, r.err

@@ -46,7 +46,7 @@ const (
 
 // The versions of the protocol that this build speaks. Package formats says what each has added.
 const (
-	MinVersion = 3
+	MinVersion = formats.PreviousProtocol
 	MaxVersion = formats.Protocol
 )
 
@@ -168,12 +168,13 @@ type Node struct {
 	http        *http.Server
 	httpIn      *connQueue
 	httpHandler *atomic.Pointer[http.Handler]
-	inbound     atomic.Int64    // bytes of raft requests not handled yet
-	beatDue     atomic.Bool     // a timer sends what heartbeats have gathered
-	forged      logged          // raft requests in another node's name
-	pace        *snapshotLimits // of the snapshots that are sent
-	floor       atomic.Uint64   // see SetFloor
-	refused     atomic.Int64    // the clock when a refused connection was last logged
+	inbound     atomic.Int64           // bytes of raft requests not handled yet
+	beatDue     atomic.Bool            // a timer sends what heartbeats have gathered
+	forged      logged                 // raft requests in another node's name
+	pace        *snapshotLimits        // of the snapshots that are sent
+	floor       atomic.Uint64          // see SetFloor
+	refusal     atomic.Pointer[string] // see RefuseOlder
+	refused     atomic.Int64           // the clock when a refused connection was last logged
 
 	handshakes handshakes
 

@@ -247,7 +247,7 @@ type Progress struct {
 // left too low.
 type Recount struct {
 	Raised int64 `json:"raised"` // counts so far
-	// WaitsForUpgrade means that the remaining counts can be raised only once the upgrade is finished.
+	// WaitsForUpgrade is always false.
 	WaitsForUpgrade bool `json:"waits_for_upgrade"`
 	// DirectoriesUnchecked means that the nodes serve although a directory may still have two names.
 	DirectoriesUnchecked bool `json:"directories_unchecked,omitempty"`

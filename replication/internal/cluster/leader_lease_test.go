@@ -4,38 +4,20 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 )
 
-func TestLeaseProtocolStartsWithTheFirstWriteAfterAnUpgrade(t *testing.T) {
+func TestLeaderLeasesCanBeTurnedOff(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		cfg := NewConfig(t)
-		old, err := OpenSpeaking(t, cfg, transport.MinVersion, formats.LeaderLeases.Protocol()-1)
-		Must(t, err)
-		_, err = old.CreateBucket(t.Context(), "box", "me")
-		Must(t, err)
-		if !old.Parts.Cluster.Uses(formats.UnifiedRules) || old.Parts.UsesLeases() {
-			t.Errorf("a cluster of the earlier protocol has the floor %v", old.Parts.Cluster.State().Floor)
-		}
-		Must(t, old.Close())
-
-		n := OpenNode(t, cfg)
-		WaitFor(t, "the node's versions to be on record", func() bool { return n.Parts.Cluster.State().AllSpeak(formats.LeaderLeases.Protocol()) })
-		if n.Parts.UsesLeases() {
-			t.Error("leases are allowed before the floor has risen")
-		}
-		MustPut(t, n, "k", []byte("v"))
-		WaitFor(t, "leases to be allowed", n.Parts.UsesLeases)
-		Must(t, n.Close())
-
-		cfg.NoLeaderLeases = true
-		if n = OpenNode(t, cfg); n.Parts.UsesLeases() || !n.Parts.Cluster.Uses(formats.LeaderLeases) {
-			t.Error("leases are allowed although they are turned off")
+		for _, off := range []bool{false, true} {
+			cfg := NewConfig(t)
+			cfg.NoLeaderLeases = off
+			if OpenNode(t, cfg).Parts.UsesLeases() == off {
+				t.Errorf("with NoLeaderLeases %t, leases are allowed: %[1]t", off)
+			}
 		}
 	})
 }

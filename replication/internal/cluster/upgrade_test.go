@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,8 +19,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -218,23 +215,6 @@ func TestHoldOutlastsAReturnOfAllNodes(t *testing.T) {
 	})
 }
 
-func TestHoldOfAnEarlierUpgradeLastsUntilAFinish(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n, ctx := SwitchTo(t, ReleasedCluster(t, formats.AutomaticProtocol, 1)[0], formats.Protocol), t.Context()
-		set := func(protocol uint64, intent string) {
-			op := &namespace.SetXattr{Inode: object.RootInode, Name: types.ReservedAttr(fmt.Sprint("bucketdb.upgrade-", protocol)), Value: []byte(intent)}
-			_, err := n.Parts.Coord.Apply(ctx, object.Control, &namespace.Command{SetXattr: op})
-			Must(t, err)
-		}
-		set(formats.Revisions.Protocol(), "held") // as 0.4.0 holds
-		time.Sleep(2 * UpgradeAfter)
-		awaitUpgrade(t, n, replication.UpgradeHeld)
-
-		set(formats.PreviousProtocol, "finishing") // as 0.5.0 finishes, which leaves the earlier hold
-		awaitUpgrade(t, n, replication.UpgradeFinished)
-	})
-}
-
 func TestConfiguredHoldOfAFollowerBindsTheLeader(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes := openUpgrade(t, 2)
@@ -314,34 +294,6 @@ func TestHoldCompetesWithTheAutomaticFinish(t *testing.T) {
 			WantFormat(t, formats.PreviousProtocol, nodes...)
 		}
 		awaitUpgrade(t, nodes[2], replication.UpgradeFinished)
-	})
-}
-
-// Released builds have left any floor up to 22. Each rises to 22 with the first write, and no further.
-func TestEveryReleasedFloorRisesAsFarAsItMayByItself(t *testing.T) {
-	need.Long(t)
-	sim.Run(t, func(t *testing.T) {
-		for floor := formats.Drafts.Protocol(); floor <= formats.AutomaticProtocol; floor++ {
-			cfg, ctx := NewConfig(t), t.Context()
-			cfg.Env.Protocol, cfg.Partitions = floor, 1
-			n := OpenMember(t, cfg)
-			_, err := n.CreateBucket(ctx, "box", "me")
-			Must(t, errors.Join(err, n.Parts.Coord.RaiseFloor(ctx, floor)))
-			wrote := ObjectSet{}
-			wrote.Put(t, n, "dir/old", 100_000)
-			WantFormat(t, floor, n)
-
-			n = SwitchTo(t, n, formats.Protocol)
-			WaitFor(t, "the floor to rise", func() bool {
-				wrote.Put(t, n, "dir/new", 100_000)
-				return n.Parts.Cluster.Uses(formats.Mirrors)
-			})
-			WantFormat(t, formats.AutomaticProtocol, n)
-			Must(t, n.FinishUpgrade(ctx))
-			WantFormat(t, formats.Protocol, n)
-			wrote.Check(t, n)
-			Must(t, n.Close())
-		}
 	})
 }
 

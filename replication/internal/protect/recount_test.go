@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
@@ -259,7 +258,7 @@ func TestRecountSavesWhatALostTailLeftUncounted(t *testing.T) {
 				remove(t, n, "stale/f")
 				time.Sleep(time.Minute)
 				Must(t, n.Parts.Orphans.AuditOnce(t.Context()))
-				if s := recountOf(t, n); s == nil || s.WaitsForUpgrade {
+				if s := recountOf(t, n); s == nil {
 					t.Errorf("the status shows %+v while the recount runs", s)
 				}
 				release()
@@ -527,51 +526,4 @@ func TestRecountRetakesADisturbedCut(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestRecountDuringAnOpenUpgrade(t *testing.T) {
-	for _, copied := range []bool{false, true} {
-		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {
-			sim.Run(t, func(t *testing.T) {
-				cfg, ctx, data := NewConfig(t), t.Context(), RandomBytes(1, 100_000)
-				cfg.Partitions, cfg.Env.Protocol = 2, formats.AutomaticProtocol
-				n := SwitchTo(t, OpenNode(t, cfg), formats.Protocol)
-				Must(t, n.Parts.Coord.Require(ctx, formats.Mirrors))
-				s := newTornStore(t, n)
-				MustPut(t, n, "stale/moved", data)
-				MustPut(t, n, "stale/copied", data)
-				s.mark()
-				Must(t, n.RenameObject(ctx, "box", "stale/moved", "box", "fresh/moved", replication.RenameFlags{}))
-				if copied {
-					_, err := n.Copy(ctx, "box", "stale/copied", "box", "fresh/copied", replication.CopyOptions{})
-					Must(t, err)
-				}
-				s.recover(nil)()
-				n = s.nodes[0]
-				previous := SchemaOf(t, formats.AutomaticProtocol)
-				WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
-					entry, err := c.Encode()
-					if unknown := previous.UnknownIn(t, formats.AutomaticProtocol, entry); err != nil || len(unknown) > 0 && !n.Parts.Cluster.Uses(formats.Recounts) {
-						t.Errorf("an entry has %q, which release 0.3.0 lacks: %v", unknown, err)
-					}
-					return propose()
-				})
-				liftHold(t, n)
-				WaitFor(t, "the recount to end or wait", func() bool { s := recountOf(t, n); return s == nil || s.WaitsForUpgrade })
-				Must(t, errors.Join(n.Delete(ctx, "box", "stale/moved", replication.Conditions{}), n.Delete(ctx, "box", "stale/copied", replication.Conditions{})))
-				time.Sleep(time.Minute)
-				WantContent(t, n, "fresh/moved", data)
-				WantFormat(t, formats.AutomaticProtocol, n)
-				if n.Parts.Cluster.Recounted() == copied {
-					t.Fatalf("the recount has ended: %t", copied)
-				}
-				if copied {
-					Must(t, n.FinishUpgrade(ctx))
-					awaitRecount(t, n)
-					WantContent(t, n, "fresh/copied", data)
-				}
-				CheckWholeAtRest(t, n)
-			})
-		})
-	}
 }

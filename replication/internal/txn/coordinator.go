@@ -63,7 +63,6 @@ type Coordinator struct {
 	txAges   openTxAges
 	unstages deferredUnstages
 	tokens   tokenPool
-	floor    floorRaiser
 	settings settingsLease
 	splits   splitCache
 

@@ -26,7 +26,9 @@ func (co *Coordinator) proposeOnce(ctx context.Context, id object.PartitionID, c
 		}
 	}
 	co.crossings.await(ctx, cmd)
-	co.setProtocol(ctx, cmd)
+	if err := co.setProtocol(ctx, cmd); err != nil {
+		return nil, err
+	}
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
 		cmd.Holder, cmd.Auxiliary = co.Holder(ctx), cmd.Token == nil && ctx.Value(forHolderKey{}) == auxiliary{}
 	}

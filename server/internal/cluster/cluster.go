@@ -196,11 +196,15 @@ func nodesOf(list []replication.NodeStatus) []api.ClusterNode {
 }
 
 func progressOf(p replication.Progress) api.Progress {
+	var recount *api.Recount
+	if r := p.Recount; r != nil {
+		recount = &api.Recount{Raised: r.Raised, DirectoriesUnchecked: r.DirectoriesUnchecked}
+	}
 	return api.Progress{Done: p.Done(), Planned: p.Planned, Partitions: p.Partitions, PartitionsLeft: p.PartitionsLeft, UnderReplicated: p.UnderReplicated,
 		Leaderless: p.Leaderless, Groups: p.Groups, GroupsLeft: p.GroupsLeft, ShortGroups: p.ShortGroups,
 		BytesToGo: p.BytesToGo, ShortChunks: p.ShortChunks, LostChunks: p.LostChunks, ReportsToGo: p.ReportsToGo,
 		Adding: p.Adding, Suggested: p.Suggested, Speed: p.Speed, SecondsLeft: int64(p.TimeLeft / time.Second),
-		Recount: (*api.Recount)(p.Recount)}
+		Recount: recount}
 }
 
 func settingsOf(s replication.Settings) api.Settings {

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -29,10 +28,10 @@ type Progress struct {
 	Directories int
 }
 
-// Progress returns nil if no bucket is marked, or the cluster is too old to keep labels.
+// Progress returns nil if no bucket is marked.
 func (svc *Service) Progress(ctx context.Context) *Progress {
 	marks := svc.LocalMarks()
-	if !marks.Any() || !svc.Cluster.Uses(formats.Tenants) {
+	if !marks.Any() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -148,17 +147,20 @@ func (svc *Service) marksOf(ctx context.Context, id object.PartitionID) (marks n
 	return marks, err
 }
 
-// Secret returns the cluster's key for tickets, or nil if it keeps no labels yet.
+// Secret returns the cluster's key for tickets. In a store that has none yet, it starts the labels.
 func (svc *Service) Secret(ctx context.Context) (_ []byte, err error) {
 	if secret := svc.secret.Load(); secret != nil {
 		return *secret, nil
 	}
 	marks := svc.LocalMarks()
-	if s := svc.Cluster.State(); !marks.Started && (s == nil || s.AllSpeak(formats.Tenants.Protocol())) {
-		marks, err = svc.marksOf(ctx, object.Control)
+	if !marks.Started {
+		if err := svc.start(ctx); err != nil {
+			return nil, err
+		}
+		if marks, err = svc.marksOf(ctx, object.Control); err != nil {
+			return nil, err
+		}
 	}
-	if marks.Started {
-		svc.secret.Store(&marks.Secret)
-	}
-	return marks.Secret, err
+	svc.secret.Store(&marks.Secret)
+	return marks.Secret, nil
 }

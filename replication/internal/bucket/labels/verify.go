@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -31,7 +30,7 @@ const (
 // Task verifies labels whenever buckets are marked.
 func (svc *Service) Task() jobs.Task {
 	return jobs.Task{First: pollInterval, Every: pollInterval, Leads: svc.Coord.LeadsControl, Run: func(ctx context.Context) error {
-		if marks := svc.LocalMarks(); !marks.Any() || !svc.Cluster.Uses(formats.Tenants) {
+		if marks := svc.LocalMarks(); !marks.Any() {
 			return nil
 		}
 		return svc.Verify(ctx, svc.Coord.LeadsControl)
@@ -41,8 +40,7 @@ func (svc *Service) Task() jobs.Task {
 // PrepareFirstBucket verifies a cluster without buckets, so that its first one is never marked. It
 // leaves failures to the Task.
 func (svc *Service) PrepareFirstBucket(ctx context.Context) {
-	marks, s := svc.LocalMarks(), svc.Cluster.State()
-	if marks.Started && !marks.All || s == nil || !s.AllSpeak(formats.Tenants.Protocol()) {
+	if marks := svc.LocalMarks(); marks.Started && !marks.All {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstBucketWait)
@@ -55,15 +53,13 @@ func (svc *Service) PrepareFirstBucket(ctx context.Context) {
 		})
 	})
 	if err == nil && empty {
-		if err = svc.Coord.Require(ctx, formats.Tenants); err == nil {
-			err = svc.Verify(ctx, func() bool { return true })
-		}
+		err = svc.Verify(ctx, func() bool { return true })
 	}
 	svc.Background.LogFailure("verifying the bucket labels of an empty cluster", err)
 }
 
 // Verify corrects all labels and then removes the marks, as long as proceed reports true. Any node
-// may run it, also beside another. The cluster must use formats.Tenants.
+// may run it, also beside another.
 func (svc *Service) Verify(ctx context.Context, proceed func() bool) error {
 	if err := svc.lock(ctx); err != nil {
 		return err
@@ -84,9 +80,6 @@ func (svc *Service) Verify(ctx context.Context, proceed func() bool) error {
 
 // QueueAll queues every name for verification, whether its bucket is marked or not. Drain must follow.
 func (svc *Service) QueueAll(ctx context.Context) error {
-	if !svc.Cluster.Uses(formats.Tenants) {
-		return nil
-	}
 	return svc.inPartitions(ctx, maxPartitions, func(ctx context.Context, id object.PartitionID) error {
 		return svc.apply(ctx, id, namespace.LabelOp{Enqueue: []object.InodeID{namespace.AllEntries}})
 	})

@@ -10,9 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -175,9 +173,6 @@ func (svc *Service) callJobs(ctx context.Context, node string, req jobsRequest) 
 	defer cancel()
 	if node == svc.Cluster.NodeID {
 		return svc.localJobs(ctx, req)
-	}
-	if n := svc.Cluster.State().Node(control.NodeID(node)); n != nil && !formats.Revisions.In(n.Versions.Max) {
-		return nil, fmt.Errorf("it runs release %s, which can neither show nor pause its jobs", formats.ReleaseOf(n.Versions.Max))
 	}
 	b, err := json.Marshal(req)
 	if err == nil {

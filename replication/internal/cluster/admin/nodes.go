@@ -112,7 +112,7 @@ func (svc *Service) Remove(ctx context.Context, mut txn.Mutation, node string) e
 
 func (svc *Service) remove(ctx context.Context, mut txn.Mutation, node string) error {
 	remove := &control.Command{Remove: &control.Remove{Node: control.NodeID(node)}}
-	if svc.Cluster.Uses(formats.Failover) {
+	if svc.Cluster.Uses(formats.Baseline) {
 		if unused, err := svc.UnusedWidths(ctx); err == nil && len(unused) > 0 { // else all widths count
 			remove = &control.Command{RemoveGone: &control.RemoveGone{Node: control.NodeID(node), Unused: unused}}
 		}

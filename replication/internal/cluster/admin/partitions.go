@@ -3,20 +3,14 @@ package admin
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Grow raises the number of data partitions to total. It returns once that is recorded; Progress.Adding
-// shows when they take data. It fails with KindInvalid if the cluster has more, and with KindVersion if
-// a node runs an older release.
+// shows when they take data. It fails with KindInvalid if the cluster has more.
 func (svc *Service) Grow(ctx context.Context, mut txn.Mutation, total int) error {
-	if err := svc.Coord.Require(ctx, formats.Growth); err != nil {
-		return object.WithOp(err, "add partitions", "", "")
-	}
 	return svc.Coord.Administer(ctx, mut, "add partitions", &control.Command{Grow: &control.Grow{Partitions: total, To: control.StageForming}})
 }
 

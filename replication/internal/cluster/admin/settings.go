@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -41,7 +40,7 @@ func (svc *Service) Configure(ctx context.Context, mut txn.Mutation, change func
 		updated := old
 		change(&updated)
 		if updated.Scheme != old.Scheme {
-			if err := svc.checkNewScheme(ctx, updated.Scheme); err != nil {
+			if err := svc.CheckScheme(ctx, updated.Scheme); err != nil {
 				return Settings{}, object.WithOp(err, "settings", "", "")
 			}
 		}
@@ -56,12 +55,4 @@ func (svc *Service) Configure(ctx context.Context, mut txn.Mutation, change func
 			return Settings{}, object.WithOp(err, "settings", "", "")
 		}
 	}
-}
-
-// checkNewScheme refuses a scheme for new buckets with which no bucket could be created.
-func (svc *Service) checkNewScheme(ctx context.Context, scheme object.Scheme) error {
-	if err := svc.Coord.Require(ctx, formats.ClusterScheme); err != nil {
-		return err
-	}
-	return svc.CheckScheme(ctx, scheme)
 }

@@ -39,7 +39,7 @@ func (svc *Service) Finish(ctx context.Context) error {
 }
 
 func (svc *Service) finish(ctx context.Context) error {
-	s, _, err := svc.survey(ctx)
+	s, _, err := svc.survey(ctx, formats.Newest)
 	if err != nil {
 		return err
 	}
@@ -47,18 +47,18 @@ func (svc *Service) finish(ctx context.Context) error {
 		if err := svc.changeIntent(ctx, txn.Mutation{}, formats.Protocol, namespace.SetXattr{Value: []byte(intentFinishing)}, nil); err != nil {
 			return err
 		}
-		if err := svc.complete(ctx); err != nil {
+		if err := svc.complete(ctx, formats.Newest); err != nil {
 			return object.Errorf(object.KindOf(err), "the upgrade has begun to finish, and continues by itself when it can: %w", err)
 		}
 	}
 	return svc.awaitAdoption(ctx, s)
 }
 
-// survey reads the control state. Unless the upgrade is finished, it queries the members, and fails
+// survey reads the control state. Unless the cluster has the goal, it queries the members, and fails
 // unless all of them run this build.
-func (svc *Service) survey(ctx context.Context) (s *control.State, members map[string]peers.Response, err error) {
+func (svc *Service) survey(ctx context.Context, goal formats.Feature) (s *control.State, members map[string]peers.Response, err error) {
 	for range surveyAttempts {
-		if s, err = svc.Coord.Control(ctx); err != nil || s.Floor.Has(formats.Newest) {
+		if s, err = svc.Coord.Control(ctx); err != nil || s.Floor.Has(goal) {
 			return s, nil, err
 		}
 		members = svc.Peers.QueryMembers(ctx, s)
@@ -73,11 +73,14 @@ func checkMembers(s *control.State, members map[string]peers.Response) error {
 	for _, id := range slices.Sorted(maps.Keys(members)) {
 		resp, registered := members[id], s.Node(control.NodeID(id)).Versions.Max
 		switch {
+		case resp.Err != nil && registered < formats.Protocol && !s.Floor.Has(formats.Baseline):
+			return object.Errorf(object.KindVersion, "node %s last ran %s: start it with %s, or remove it from the cluster if it is dead",
+				id, formats.ReleaseOf(registered), formats.Release)
 		case protocolOf(registered, resp) < formats.Protocol:
 			return object.Errorf(object.KindVersion, "node %s runs %s: upgrade it to %s first", id, ReleaseOf(registered, resp), formats.Release)
 		case resp.Err != nil:
-			return object.Errorf(object.KindUnavailable, "node %s does not respond, and may have returned to %s: "+
-				"start it, or remove it from the cluster (%v)", id, formats.PreviousRelease, resp.Err)
+			return object.Errorf(object.KindUnavailable, "node %s does not respond, and may have returned to an earlier release: "+
+				"start it, or remove it from the cluster (%v)", id, resp.Err)
 		case registered < formats.Protocol:
 			return object.Errorf(object.KindUnavailable, "node %s is still starting: try again when it is ready", id)
 		case resp.Upgrade.Protocol == formats.Protocol && resp.Upgrade.Revision != formats.Revision:
@@ -88,36 +91,33 @@ func checkMembers(s *control.State, members map[string]peers.Response) error {
 	return nil
 }
 
-// complete seals every member, and then raises the floor.
-func (svc *Service) complete(ctx context.Context) error {
+// complete seals every member for the protocol of goal, and then raises the floor to that.
+func (svc *Service) complete(ctx context.Context, goal formats.Feature) error {
 	for {
-		s, members, err := svc.survey(ctx)
+		s, members, err := svc.survey(ctx, goal)
 		if err != nil {
 			return err
 		}
-		if s.Floor.Has(formats.Newest) {
+		if s.Floor.Has(goal) {
 			return svc.Cluster.AwaitEpoch(ctx, s.Epoch)
 		}
-		maps.DeleteFunc(members, func(_ string, resp peers.Response) bool { return isSealed(resp) })
+		maps.DeleteFunc(members, func(_ string, resp peers.Response) bool { return goal.In(resp.Upgrade.SealedFor) })
 		if len(members) == 0 {
 			break
 		}
 		for _, id := range slices.Sorted(maps.Keys(members)) {
-			if err := svc.seal(ctx, id); err != nil {
+			if err := svc.seal(ctx, id, goal.Protocol()); err != nil {
 				return object.Errorf(object.KindOf(err), "node %s cannot record the new format: %w", id, err)
 			}
 		}
 	}
-	if err := svc.Coord.RaiseFloor(ctx, formats.Protocol); err != nil {
+	if err := svc.Coord.RaiseFloor(ctx, goal.Protocol()); err != nil {
 		return err
 	}
 	simhook.Reach(simhook.UpgradeFinished)
-	svc.Log.Info("the upgrade is finished: the cluster uses the formats of this release", "release", formats.Release)
+	svc.Log.Info("an upgrade is finished: the cluster uses the formats of this release", "release", goal.Release())
 	return nil
 }
-
-// isSealed reports whether the previous release refuses a member's directories.
-func isSealed(resp peers.Response) bool { return resp.Upgrade.SealedFor >= formats.Protocol }
 
 // sealRequest is the request of MethodSeal.
 type sealRequest struct {
@@ -125,21 +125,21 @@ type sealRequest struct {
 	Revision uint64 `cbor:"2,keyasint"`
 }
 
-func (svc *Service) seal(ctx context.Context, node string) error {
+func (svc *Service) seal(ctx context.Context, node string, protocol uint64) error {
 	if node == svc.Cluster.NodeID {
-		return svc.Dir.Seal(formats.Protocol)
+		return svc.Dir.Seal(protocol)
 	}
-	_, err := member.Call[struct{}](ctx, svc.Cluster, node, member.MethodSeal, sealRequest{formats.Protocol, formats.Revision})
+	_, err := member.Call[struct{}](ctx, svc.Cluster, node, member.MethodSeal, sealRequest{protocol, formats.RevisionOf(protocol)})
 	return err
 }
 
-// serveSeal serves MethodSeal, also for a node of an earlier release that finishes its own upgrade.
+// serveSeal serves MethodSeal.
 func (svc *Service) serveSeal(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	var req sealRequest
 	if err := cbor.Unmarshal(request, &req); err != nil {
 		return nil, object.Errorf(object.KindInvalid, "cannot decode a request to seal: %w", err)
 	}
-	if req.Protocol <= formats.AutomaticProtocol || req.Protocol > svc.Dir.Protocol || req.Revision != formats.RevisionOf(req.Protocol) {
+	if req.Protocol < formats.PreviousProtocol || req.Protocol > svc.Dir.Protocol || req.Revision != formats.RevisionOf(req.Protocol) {
 		return nil, object.Errorf(object.KindVersion, "it lacks revision %d of protocol version %d: run the same build on all nodes", req.Revision, req.Protocol)
 	}
 	if err := svc.Dir.Seal(req.Protocol); err != nil {

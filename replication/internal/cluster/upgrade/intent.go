@@ -33,7 +33,7 @@ func intentFor(root *object.Inode, protocol uint64) intent {
 // intentOf returns the intent for the upgrade to this release. Finishing that would also finish the
 // upgrades to earlier releases, so a hold of one of those counts too, until a later one is finishing.
 func intentOf(root *object.Inode) intent {
-	for protocol := uint64(formats.Protocol); protocol > formats.AutomaticProtocol; protocol-- {
+	for protocol := uint64(formats.Protocol); protocol >= formats.FirstSealed; protocol-- {
 		switch in := intentFor(root, protocol); {
 		case in == intentFinishing && protocol < formats.Protocol:
 			return intentNone
@@ -81,7 +81,7 @@ const maxHoldAttempts = 16
 // otherwise finish it.
 func (svc *Service) SetHold(ctx context.Context, mut txn.Mutation, hold bool) error {
 	err := svc.setHold(ctx, mut, formats.Protocol, hold)
-	finished := max(svc.Dir.SealedFor(), formats.AutomaticProtocol)
+	finished := max(svc.Dir.SealedFor(), formats.FirstSealed-1)
 	for protocol := uint64(formats.PreviousProtocol); err == nil && protocol > finished; protocol-- {
 		err = svc.setHold(ctx, mut.Auxiliary(), protocol, hold)
 	}

@@ -49,24 +49,20 @@ type Node struct {
 	CanReturn   bool          // to the previous release
 }
 
-// protocolOf returns a node's newest protocol, given the one in its record. A response is more
-// recent, but releases before 0.4.0 name no protocol in it.
+// protocolOf returns a node's newest protocol, given the one in its record. A response is more recent.
 func protocolOf(registered uint64, resp peers.Response) uint64 {
-	switch {
-	case resp.Err != nil:
+	if resp.Err != nil {
 		return registered
-	case resp.Upgrade.Protocol == 0:
-		return min(registered, formats.AutomaticProtocol)
 	}
 	return resp.Upgrade.Protocol
 }
 
 // ReleaseOf returns the version number of a node, given the newest protocol in its record.
 func ReleaseOf(registered uint64, resp peers.Response) string {
-	if resp.Err == nil && resp.Upgrade.Protocol != 0 {
-		return resp.Version
+	if resp.Err != nil {
+		return formats.ReleaseOf(registered)
 	}
-	return formats.ReleaseOf(protocolOf(registered, resp))
+	return resp.Version
 }
 
 // intentTimeout bounds the wait for the control group, after which the local replica is read.
@@ -83,7 +79,7 @@ func (svc *Service) StatusOf(ctx context.Context, s *control.State, current bool
 	for _, resp := range members {
 		seen.finished = seen.finished || formats.Newest.In(resp.Upgrade.Floor) // this node may be cut off
 		status.Protocol = max(status.Protocol, resp.Upgrade.Floor)
-		seen.sealed, seen.held = seen.sealed || isSealed(resp), seen.held || resp.Upgrade.Held
+		seen.sealed, seen.held = seen.sealed || formats.Newest.In(resp.Upgrade.SealedFor), seen.held || resp.Upgrade.Held
 	}
 	allRespond, left := true, time.Duration(0)
 	for i := range s.Nodes {

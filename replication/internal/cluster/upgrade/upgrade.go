@@ -97,11 +97,11 @@ func (svc *Service) finishIfDue() error {
 	leads := svc.Coord.LeadsControl()
 	switch state := svc.LocalState(ctx); {
 	case svc.Dir.Sealed(), leads && state == Finishing:
-		return svc.complete(ctx)
+		return svc.complete(ctx, formats.Newest)
 	case !leads || state != Pending || svc.runtime.total() < svc.period():
 		return nil
 	}
-	s, members, err := svc.survey(ctx)
+	s, members, err := svc.survey(ctx, formats.Newest)
 	if object.IsKind(err, object.KindUnavailable) { // it waits for a member, which the status shows
 		return nil
 	} else if err != nil {
@@ -117,5 +117,5 @@ func (svc *Service) finishIfDue() error {
 		return err
 	}
 	svc.Log.Info("every node has run this build long enough, so the upgrade finishes", "period", svc.period())
-	return svc.complete(ctx)
+	return svc.complete(ctx, formats.Newest)
 }

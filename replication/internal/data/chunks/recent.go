@@ -9,6 +9,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -137,6 +138,10 @@ func (mgr *Manager) missingIn(page recentPage) (missing []namespace.ChunkRef, aw
 // after the owner's watermark, if there is one and the owner remembers them. through is the watermark
 // that the node will have reached once it has the reported chunks.
 func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r *rebuild, report func(namespace.ChunkRef)) (through uint64, _ error) {
+	if !mgr.Cluster.Uses(formats.Baseline) { // no owner remembers them
+		_, err := mgr.compareWhole(ctx, owner, r, report)
+		return noWatermark, err
+	}
 	page := recentPage{Through: mgr.watermarks.get(owner), More: true}
 	through, blocked := page.Through, false
 	for page.More {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -208,7 +209,7 @@ func (mgr *Manager) SaveWatermarks() {
 	mgr.watermarks.saving.Lock()
 	defer mgr.watermarks.saving.Unlock()
 	state, changed := mgr.followDisks()
-	if !changed {
+	if !changed || !mgr.Cluster.Uses(formats.Baseline) {
 		return
 	}
 	if !writeProgress(mgr, watermarksName, state) {

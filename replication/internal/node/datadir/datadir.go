@@ -111,7 +111,7 @@ func (d *Dir) Claim() error {
 	}
 	founds := s.identity == nil && len(d.Join) == 0
 	newest := formats.DirectoryOf(d.Protocol)
-	if founds && d.Protocol > formats.AutomaticProtocol && s.store.Version < newest && d.isNew(s) {
+	if founds && d.Protocol >= formats.FirstSealed && s.store.Version < newest && d.isNew(s) {
 		s.store.setFormat(newest)
 		fresh = true
 	}

@@ -96,6 +96,12 @@ func (d *Dir) SealedFor() uint64 { return d.sealedFor.Load() }
 // Sealed reports whether the store has the newest directory format.
 func (d *Dir) Sealed() bool { return d.SealedFor() == formats.Protocol }
 
+// IsOutdated reports whether the store had a format from before formats.Baseline when it was claimed.
+// One that is about to join a cluster has none yet.
+func (d *Dir) IsOutdated() bool {
+	return formatFirst < d.Identity.Version && d.Identity.Version < formats.Baseline.Directory()
+}
+
 // AdoptPartitions stores the number of announced partitions, for the commands that work on a stopped
 // node. Older builds compare it with their flag.
 func (d *Dir) AdoptPartitions(s *control.State) error {

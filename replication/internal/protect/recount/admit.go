@@ -5,9 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -20,7 +18,7 @@ const maxFailing = time.Minute
 // process started. It calls waiting before each pause, with the error of its last look, if any.
 func (svc *Service) AwaitDirectories(ctx context.Context, index uint64, waiting func(error)) error {
 	svc.startEra.Store(recovery.Era(index))
-	for era := svc.startEra.Load(); era > 0 && svc.allRecount(); {
+	for era := svc.startEra.Load(); era > 0; {
 		root, err := svc.Coord.GetAttr(ctx, object.RootInode)
 		if err == nil && stateOf(root, era).admitsClients() {
 			break
@@ -60,18 +58,7 @@ func (svc *Service) CheckRemoval(ctx context.Context) error {
 func (s state) hasUnplaced() bool { return s.due && s.Stage == placingDirectories }
 
 func (s state) admitsClients() bool {
-	return !s.hasUnplaced() || s.Overdue || s.Waiting
-}
-
-// allRecount reports whether the other members know the recount. One that does not admits clients
-// anyway, and would never place the directories as the control leader.
-func (svc *Service) allRecount() bool {
-	return !slices.ContainsFunc(svc.Cluster.Others(), func(id string) bool { return !svc.recounts(id) })
-}
-
-func (svc *Service) recounts(node string) bool {
-	n := svc.Cluster.State().Node(control.NodeID(node))
-	return n != nil && formats.Recounts.In(n.Versions.Max)
+	return !s.hasUnplaced() || s.Overdue
 }
 
 // admitIfOverdue takes a failure of the recount. It lets clients in once failures that no missing node

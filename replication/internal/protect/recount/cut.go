@@ -132,9 +132,6 @@ func (svc *Service) pauseCrossings(ctx context.Context, pause bool) {
 	}
 	var calls sync.WaitGroup
 	for _, id := range svc.Cluster.Others() {
-		if !svc.recounts(id) {
-			continue
-		}
 		calls.Go(func() {
 			if _, err := svc.Cluster.Net.Call(ctx, id, member.MethodPauseCrossings, request); err != nil {
 				svc.Log.Debug("a node did not confirm the recount's pause", "node", id, "err", err)

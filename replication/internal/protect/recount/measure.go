@@ -11,7 +11,6 @@ import (
 type deficits struct {
 	since  uint64 // as in namespace.RaiseCounts
 	links  []namespace.LinkDeficit
-	counts map[object.InodeID]uint32 // what those files had
 	chunks []namespace.ChunkDeficit
 }
 
@@ -41,12 +40,12 @@ func (svc *Service) measure(ctx context.Context, slice []int) ([]deficits, error
 	}
 	found := make([]deficits, len(c.views))
 	for id := range found {
-		found[id] = deficits{since: c.changed[id], counts: map[object.InodeID]uint32{}}
+		found[id] = deficits{since: c.changed[id]}
 	}
 	for id, row := range t.inodes { // a name whose inode was lost leaves nothing to raise
 		if lack := row.references - int(row.count); lack > 0 && row.isFile {
 			d := &found[id.Partition()]
-			d.links, d.counts[id] = append(d.links, namespace.LinkDeficit{Inode: id, Links: uint32(lack), In: row.in}), row.count
+			d.links = append(d.links, namespace.LinkDeficit{Inode: id, Links: uint32(lack), In: row.in})
 		}
 	}
 	for id, row := range t.chunks {

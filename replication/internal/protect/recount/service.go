@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -70,7 +69,7 @@ func (svc *Service) follow(ctx context.Context) error {
 		return jobs.ErrDone
 	case !svc.Coord.LeadsControl():
 		svc.failingSince = time.Time{}
-	case !svc.waits(s):
+	default:
 		if err := svc.run(ctx, s.Era); err != nil {
 			svc.admitIfOverdue(ctx, err)
 			return err
@@ -79,14 +78,9 @@ func (svc *Service) follow(ctx context.Context) error {
 	return nil
 }
 
-// waits reports whether the recount can do no more until the upgrade is finished.
-func (svc *Service) waits(s state) bool { return s.Waiting && !svc.Cluster.Uses(formats.Recounts) }
-
 // Status describes a recount that has not ended.
 type Status struct {
 	Raised int64 // counts so far
-	// WaitsForUpgrade means that the remaining counts can be raised only once the upgrade is finished.
-	WaitsForUpgrade bool
 	// DirectoriesUnchecked means that the nodes serve although a directory may still have two names.
 	DirectoriesUnchecked bool
 }
@@ -100,17 +94,17 @@ func (svc *Service) Status() *Status {
 	if !known || !s.due {
 		return nil
 	}
-	return &Status{Raised: s.Raised, WaitsForUpgrade: svc.waits(s), DirectoriesUnchecked: s.hasUnplaced()}
+	return &Status{Raised: s.Raised, DirectoriesUnchecked: s.hasUnplaced()}
 }
 
-// run continues the recount of an era until it ends or must wait, or this node no longer leads.
+// run continues the recount of an era until it ends, or this node no longer leads.
 func (svc *Service) run(ctx context.Context, era uint64) error {
 	root, err := svc.Coord.GetAttr(ctx, object.RootInode)
 	if err != nil {
 		return err
 	}
 	s := stateOf(root, era)
-	if !s.due || svc.waits(s) {
+	if !s.due {
 		return nil
 	}
 	svc.Log.Info("recounting references after a recovery; nothing is reclaimed until that has ended")

@@ -37,7 +37,6 @@ type progress struct {
 	Overdue bool  `json:"overdue,omitempty"`
 	Next    int   `json:"next"` // the buckets before it have no deficit
 	Raised  int64 `json:"raised"`
-	Waiting bool  `json:"waiting,omitempty"`
 }
 
 type state struct {

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -92,9 +91,6 @@ func (svc *Service) revalidate(ctx context.Context, rn *dirRename) error {
 }
 
 func (svc *Service) recordMoveTimes(ctx context.Context, rn *dirRename) error {
-	if !svc.Coord.Unified(ctx) {
-		return nil
-	}
 	for _, m := range rn.moves() {
 		cmd := &namespace.Command{SetAttr: &namespace.SetAttr{Inode: m.Dir, Moving: true}}
 		if _, err := svc.Coord.Propose(ctx, m.Dir.Partition(), cmd); err != nil {
@@ -307,9 +303,6 @@ func (svc *Service) WithoutCachedPaths(ctx context.Context, commit func(epoch ui
 
 // switchToPathEpochs outdates all paths that were resolved without a guard, as a rename of nothing.
 func (svc *Service) switchToPathEpochs(ctx context.Context) error {
-	if err := svc.Coord.Require(ctx, formats.Splits); err != nil {
-		return err
-	}
 	return svc.withRecord(ctx, nil, &namespace.BeginRename{Local: true}, func(rec *namespace.DirRename) (_ bool, err error) {
 		if !rec.Local {
 			err = svc.RaiseEpochs(ctx, rec.Epoch)
@@ -327,10 +320,10 @@ const (
 	watchEvery, abandonedAfter = 2 * time.Second, 10 * time.Second
 )
 
-// Prepare gives a cluster path epochs if all its nodes support them, so that not even the first rename in
-// a new cluster involves every partition. It leaves failures to RecordTask.
+// Prepare gives a cluster path epochs, so that not even the first rename in a new cluster involves every
+// partition. It leaves failures to RecordTask.
 func (svc *Service) Prepare(ctx context.Context) {
-	if s := svc.Cluster.State(); svc.isLocal() || s == nil || !s.AllSpeak(formats.Splits.Protocol()) {
+	if svc.isLocal() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, prepareWait)
@@ -345,7 +338,6 @@ func (svc *Service) RecordTask() jobs.Task {
 	var since time.Time
 	return jobs.Task{First: watchEvery, Every: watchEvery, Leads: svc.Coord.LeadsControl, Run: func(ctx context.Context) error {
 		switch rec := svc.localRecord(); {
-		case !svc.Cluster.Uses(formats.Splits):
 		case rec.Active && rec.Nonce != owner:
 			owner, since = rec.Nonce, time.Now()
 		case rec.Active && time.Since(since) >= abandonedAfter:
