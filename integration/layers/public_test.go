@@ -4,13 +4,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
-// public lists the packages that other programs may import, and that the API gate compares.
-var public = []string{"", "backup", "fs", "server/api", "storage/object"}
-
-// shared lists the packages that are outside internal only because another top-level directory imports
-// them. They change freely.
+// shared lists the packages that are not public, and are outside internal only because another top-level directory
+// imports them. They change freely.
 var shared = []string{
 	"cmd/bucketdb/sites", "docs", "fs/fstest",
 	"replication", "replication/control", "replication/namespace", "replication/placement", "replication/recovery",
@@ -26,7 +25,7 @@ func TestNewPackagesAreInternal(t *testing.T) {
 		if p.Name == "main" || len(p.GoFiles) == 0 || path[0] == "integration" || slices.Contains(path, "internal") {
 			continue
 		}
-		if !slices.Contains(public, name) && !slices.Contains(shared, name) {
+		if !slices.Contains(released.PublicPackages(), name) && !slices.Contains(shared, name) {
 			t.Errorf("%s can be imported by other programs: move it under an internal directory", p.ImportPath)
 		}
 	}

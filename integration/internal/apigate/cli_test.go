@@ -13,32 +13,22 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 func TestCommandLineIsKept(t *testing.T) {
-	var all commandLine // each command costs a process, so the releases are probed together
-	eachRelease(t, func(t *testing.T, release released.Release) {
-		cli := describedRelease(t, release).CommandLine
-		if len(cli.Commands) < 40 || len(cli.ConfigKeys) < 40 {
-			t.Fatalf("the reference has only %d commands and %d config keys", len(cli.Commands), len(cli.ConfigKeys))
-		}
-		if !release.Before(released.Third) {
-			cli.names().require(t, "mirror promote", "remote add --credentials-file", "provider set --audience", "login",
-				"sync --max-delete", "mount --notify", "mount --token-file")
-		}
-		t.Logf("%d commands, %d config keys", len(cli.Commands), len(cli.ConfigKeys))
-		all.add(cli)
-	})
-	report(t, newProber(t).breaks(all))
+	t.Parallel()
+	cli := must(t, readDescription).CommandLine
+	if len(cli.Commands) < 40 || len(cli.ConfigKeys) < 40 {
+		t.Fatalf("the reference has only %d commands and %d config keys", len(cli.Commands), len(cli.ConfigKeys))
+	}
+	cli.names().require(t, "mirror promote", "remote add --credentials-file", "login", "sync --max-delete", "mount --notify")
+	report(t, newProber(t).breaks(cli))
 }
 
 func TestEnvironmentVariablesAreKept(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release released.Release) {
-		describedRelease(t, release).Source.Variables.require(t, "environment variable BUCKETDB_ROOT_USER")
-		report(t, must(t, sources)[release].environment)
-	})
+	t.Parallel()
+	must(t, readDescription).Source.Variables.require(t, "environment variable BUCKETDB_ROOT_USER")
+	report(t, must(t, sources).environment)
 }
 
 func TestCommandLineGateReportsBreaks(t *testing.T) {
@@ -73,24 +63,6 @@ type command struct {
 
 type flag struct{ Name, Shorthand, Type string }
 
-// add adds what another release has.
-func (cli *commandLine) add(other commandLine) {
-	cli.ConfigKeys, cli.MountOptions = union(cli.ConfigKeys, other.ConfigKeys), union(cli.MountOptions, other.MountOptions)
-	for _, c := range other.Commands {
-		i := slices.IndexFunc(cli.Commands, func(known command) bool { return slices.Equal(known.Path, c.Path) })
-		if i < 0 {
-			cli.Commands = append(cli.Commands, c)
-			continue
-		}
-		known := &cli.Commands[i]
-		known.Aliases, known.Flags = union(known.Aliases, c.Aliases), union(known.Flags, c.Flags)
-	}
-}
-
-func union[T comparable](list, more []T) []T {
-	return append(list, slices.DeleteFunc(slices.Clone(more), func(v T) bool { return slices.Contains(list, v) })...)
-}
-
 // names spells each command, alone and with each of its flags.
 func (cli commandLine) names() names {
 	all := names{}
@@ -105,9 +77,7 @@ func (cli commandLine) names() names {
 }
 
 // releasedCLI reads the release's command tree, including hidden commands and flags.
-func releasedCLI(t *testing.T, release released.Release) (cli commandLine) {
-	source, err := release.Source(t.Context())
-	check(t, err)
+func releasedCLI(t *testing.T, source string) (cli commandLine) {
 	describe, err := filepath.Abs("testdata/describe_cli.go")
 	check(t, err)
 	overlay := writeJSON(t, map[string]any{"Replace": map[string]string{filepath.Join(source, "cmd/bucketdb/describe_cli.go"): describe}})

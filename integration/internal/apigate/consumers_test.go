@@ -13,28 +13,28 @@ import (
 	"testing"
 
 	"golang.org/x/tools/go/packages"
-
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 func TestReleasedExamplesAndExternalTestsCompile(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release released.Release) {
-		dirs := names{}
-		for dir := range describedRelease(t, release).Source.Consumers {
-			dirs[dir] = true
-		}
-		dirs.require(t, ".", "examples/go", "fs", "replication/steward")
-		report(t, must(t, sources)[release].consumers)
-	})
+	t.Parallel()
+	dirs := names{}
+	for dir := range must(t, readDescription).Source.Consumers {
+		dirs[dir] = true
+	}
+	dirs.require(t, ".", "examples/go", "fs")
+	report(t, must(t, sources).consumers)
 }
 
-// describeConsumers type-checks a module's examples and external tests against its own packages.
+// describeConsumers type-checks a module's examples, and the external tests of its public packages.
 //
 // Some of those tests use internal packages, helpers from export_test.go, or libraries that only
 // tests import. None of these is loaded, so it returns the positions of the errors by directory.
 func describeConsumers(m *module) (map[string]names, error) {
 	expected, imports := map[string]names{}, newImporter(m)
 	for _, p := range m.packages {
+		if !m.isPublic(p.PkgPath) && !strings.HasPrefix(m.relative(p.PkgPath), "examples/") {
+			continue
+		}
 		dir, err := filepath.Rel(m.dir, p.Dir)
 		if err != nil {
 			return nil, err
@@ -105,14 +105,13 @@ func typeErrors(fset *token.FileSet, files []*ast.File, imports types.Importer) 
 	return errs
 }
 
-// importer serves a module's packages and those that they import. It leaves out the internal ones,
-// which may move and change.
+// importer serves a module's public packages, and the libraries that it imports.
 type importer map[string]*types.Package
 
 func newImporter(m *module) importer {
 	loaded := importer{}
 	packages.Visit(m.packages, nil, func(p *packages.Package) {
-		if p.Types != nil && p.Types.Complete() && !isInternal(p.PkgPath) {
+		if p.Types != nil && p.Types.Complete() && (!m.owns(p.PkgPath) || m.isPublic(p.PkgPath)) {
 			loaded[p.PkgPath] = p.Types
 		}
 	})

@@ -21,13 +21,12 @@ type description struct {
 	Catalogued  names // metrics
 }
 
-func descriptionPaths(release released.Release) (text, goAPI string) {
-	base := filepath.Join("testdata", release.Name())
-	return base + ".json.gz", base + ".types.gz"
-}
+var (
+	textPath  = filepath.Join("testdata", released.Latest.Name()+".json.gz")
+	goAPIPath = filepath.Join("testdata", released.Latest.Name()+".types.gz")
+)
 
-func readDescription(release released.Release) (d description, err error) {
-	textPath, goAPIPath := descriptionPaths(release)
+func readDescription() (d description, err error) {
 	text, err := readCompressed(textPath)
 	if err != nil {
 		return d, err
@@ -36,36 +35,24 @@ func readDescription(release released.Release) (d description, err error) {
 	return d, errors.Join(err, json.Unmarshal(text, &d))
 }
 
-func describedRelease(t *testing.T, release released.Release) description {
-	t.Helper()
-	d, err := readDescription(release)
-	check(t, err)
-	return d
-}
-
-// With BUCKETDB_RECORD_FIXTURE=1, it first builds and describes the releases that lack a description.
-func TestEveryReleaseIsDescribed(t *testing.T) {
-	for _, release := range released.All() {
-		t.Run(release.Name(), func(t *testing.T) {
-			if _, err := readDescription(release); err != nil && os.Getenv("BUCKETDB_RECORD_FIXTURE") == "1" {
-				recordDescription(t, release)
-			}
-			describedRelease(t, release)
-		})
+// With BUCKETDB_RECORD_FIXTURE=1, it first builds and describes the release if that has no description.
+func TestReleaseIsDescribed(t *testing.T) {
+	if _, err := readDescription(); err != nil && os.Getenv("BUCKETDB_RECORD_FIXTURE") == "1" {
+		recordDescription(t)
 	}
+	must(t, readDescription)
 }
 
-func recordDescription(t *testing.T, release released.Release) {
-	source, err := release.Source(t.Context())
+func recordDescription(t *testing.T) {
+	source, err := released.Latest.Source(t.Context())
 	check(t, err)
-	binary, err := release.Binary(t.Context())
+	binary, err := released.Latest.Binary(t.Context())
 	check(t, err)
-	d := description{CommandLine: releasedCLI(t, release), Served: scrapeNode(t, binary, nil), Catalogued: cataloguedMetrics(t, source)}
-	d.Source, err = describeSource(source)
+	d := description{CommandLine: releasedCLI(t, source), Served: scrapeNode(t, binary, nil), Catalogued: cataloguedMetrics(t, source)}
+	d.Source, err = describeSource(source, released.PublicPackages())
 	check(t, err)
 	text, err := json.Marshal(d)
 	check(t, err)
-	textPath, goAPIPath := descriptionPaths(release)
 	check(t, errors.Join(writeCompressed(textPath, text), writeCompressed(goAPIPath, d.Source.goAPI)))
 }
 

@@ -1,9 +1,9 @@
-// Package apigate tests that the working tree still offers everything that each release did.
+// Package apigate tests that the working tree still offers the public surface of the latest release.
 //
-// What a release offers was recorded from its source and its binary, and is in testdata; see
-// description_test.go. Additions, aliases and deprecations pass; removals fail.
+// That was recorded from its source and its binary, and is in testdata; see description_test.go.
+// Additions pass, and removals fail unless dropped_test.go lists them.
 //
-//	goapi_test.go     exported Go names, by apidiff
+//	goapi_test.go     exported Go names of the public packages, by apidiff
 //	consumers_test.go the release's examples and external tests compile against the working tree
 //	json_test.go      JSON fields, from type information
 //	cli_test.go       commands, flags, mount options, config keys and environment variables

@@ -66,11 +66,12 @@ func TestSourceGatesReportBreaks(t *testing.T) {
 func compareFixture(t *testing.T, edit func(string) string) sourceReport {
 	source, err := os.ReadFile("testdata/release.txtar")
 	check(t, err)
-	release, err := describeSource(extract(t, source))
+	public := []string{"engine", "server", "extra"}
+	release, err := describeSource(extract(t, source), public)
 	check(t, err)
-	reports, err := compareSources(extract(t, []byte(edit(string(source)))), release)
+	r, err := compareSources(extract(t, []byte(edit(string(source)))), public, release)
 	check(t, err)
-	return reports[0]
+	return r
 }
 
 func extract(t *testing.T, archive []byte) (dir string) {

@@ -3,7 +3,6 @@ package apigate
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"go/token"
 	"go/types"
 	"slices"
@@ -12,19 +11,12 @@ import (
 
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/gcexportdata"
-
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 func TestExportedGoAPIIsCompatible(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release released.Release) {
-		exported := describedRelease(t, release).Source.Exported
-		exported.require(t, "server/api.Client")
-		if !release.Before(released.Third) {
-			exported.require(t, "server/api.Mirror", "server/api.ProviderSettings", "server/api.WithGrant")
-		}
-		report(t, must(t, sources)[release].api)
-	})
+	t.Parallel()
+	must(t, readDescription).Source.Exported.require(t, "bucketdb.Open", "server/api.Client", "storage/object.Kind", "fs.Mount", "backup.Forget")
+	report(t, must(t, sources).api, droppedGo...)
 }
 
 // Prefixes that make a qualified name an exported or an unexported identifier.
@@ -36,7 +28,7 @@ const (
 // flatPath is the import path of a flattened module.
 const flatPath = "flat"
 
-// exportAPI encodes the importable declarations, and the types in them. It leaves m's types unusable.
+// exportAPI encodes the public declarations, and the types in them. It leaves m's types unusable.
 func exportAPI(m *module) ([]byte, error) {
 	var data bytes.Buffer
 	err := gcexportdata.Write(&data, token.NewFileSet(), flatten(m))
@@ -64,24 +56,8 @@ func apiBreaks(release, current []byte) (breaks []string, err error) {
 	for i, b := range breaks {
 		breaks[i] = unmark.Replace(b)
 	}
-	breaks = slices.DeleteFunc(breaks, func(change string) bool { return isNewProtocol(change) || isImplementationDetail(change) })
 	slices.Sort(breaks)
 	return slices.Compact(breaks), nil
-}
-
-// isNewProtocol reports whether a change is a rise of the newest protocol version, which is how a
-// format is added.
-func isNewProtocol(change string) bool {
-	var from, to int
-	_, err := fmt.Sscanf(change, "replication/transport.MaxVersion: value changed from %d to %d", &from, &to)
-	return err == nil && to > from
-}
-
-// isImplementationDetail reports whether a change is to a package that is importable, but that no
-// documented program uses.
-func isImplementationDetail(change string) bool {
-	name := strings.TrimLeft(change, "(*")
-	return strings.HasPrefix(name, "storage/meta.") || strings.HasPrefix(name, "replication/internal/access.")
 }
 
 // exportedNames returns the package-level names that other modules can use.
@@ -89,7 +65,7 @@ func exportedNames(m *module) names {
 	found := names{}
 	for _, p := range m.packages {
 		for _, name := range p.Types.Scope().Names() {
-			if obj := p.Types.Scope().Lookup(name); obj.Exported() && importable(p) {
+			if obj := p.Types.Scope().Lookup(name); obj.Exported() && m.isPublic(p.PkgPath) {
 				found[m.qualified(obj)] = true
 			}
 		}
@@ -100,7 +76,7 @@ func exportedNames(m *module) names {
 func importPaths(m *module) names {
 	paths := names{}
 	for _, p := range m.packages {
-		if importable(p) {
+		if m.isPublic(p.PkgPath) {
 			paths["package "+p.PkgPath] = true
 		}
 	}
@@ -118,13 +94,25 @@ func flatten(m *module) *types.Package {
 		scope := p.Types.Scope()
 		for _, name := range scope.Names() {
 			obj, mark := scope.Lookup(name), hiddenMark
-			if obj.Exported() && importable(p) {
+			if obj.Exported() && m.isPublic(p.PkgPath) {
 				mark = exportedMark
+			}
+			if m.qualified(obj) == "replication.Node" {
+				hideMethods(obj.Type().(*types.Named), "Status")
 			}
 			flat.Scope().Insert(relocate(obj, flat, mark+m.qualified(obj)))
 		}
 	}
 	return flat
+}
+
+// hideMethods makes all methods of a type unexported, except one.
+func hideMethods(named *types.Named, except string) {
+	for method := range named.Methods() {
+		if method.Name() != except {
+			*method = *types.NewFunc(token.NoPos, method.Pkg(), hiddenMark+method.Name(), method.Signature())
+		}
+	}
 }
 
 // relocate returns obj as a member of pkg with a new name.

@@ -19,41 +19,25 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 const startTimeout = time.Minute
 
 func TestRoutesAndMetricsAreKept(t *testing.T) {
-	var current names
-	eachRelease(t, func(t *testing.T, release released.Release) {
-		before := describedRelease(t, release).Served
-		before.require(t, "route PUT /objects/{}/{}", "node metric bucketdb_ready (gauge)",
-			`node metric bucketdb_http_requests_total{route="PutObject"}`, "mount metric bucketdb_mount_cache_bytes (gauge)")
-		if !release.Before(released.Third) {
-			before.require(t, "route POST /buckets/{}/mirror/promote", "route POST /login/session", "route POST /cluster/partitions")
-		}
-		if !release.Before(released.Fourth) {
-			before.require(t, "route POST /cluster/upgrade/finish", "route PATCH /cluster/site", "route GET /cluster/jobs")
-		}
-		if current == nil {
-			current = scrapeNode(t, must(t, currentBinary), describedRelease(t, released.Latest).Served)
-		}
-		report(t, before.missingFrom(current))
-	})
+	t.Parallel()
+	before := must(t, readDescription).Served
+	before.require(t, "route PUT /objects/{}/{}", "route POST /cluster/upgrade/finish", "node metric bucketdb_ready (gauge)",
+		`node metric bucketdb_http_requests_total{route="PutObject"}`, "mount metric bucketdb_mount_cache_bytes (gauge)")
+	report(t, before.missingFrom(scrapeNode(t, must(t, currentBinary), before)), droppedServed...)
 }
 
 // Some metrics appear only with a feature that scrapeNode does not use, such as a mirror, or cannot,
 // such as --notify. TestMetricsCatalogue uses those, and keeps the catalogue equal to what it sees.
 func TestCataloguedMetricsAreKept(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release released.Release) {
-		before := describedRelease(t, release).Catalogued
-		before.require(t, "metric bucketdb_ready (gauge)", "label route of metric bucketdb_http_requests_total")
-		if !release.Before(released.Third) {
-			before.require(t, "label bucket of metric bucketdb_mirror_lag_seconds", "metric bucketdb_mount_notify_calls_total (counter)")
-		}
-		report(t, before.missingFrom(cataloguedMetrics(t, must(t, harness.Root))))
-	})
+	t.Parallel()
+	before := must(t, readDescription).Catalogued
+	before.require(t, "label bucket of metric bucketdb_mirror_lag_seconds", "metric bucketdb_mount_notify_calls_total (counter)")
+	report(t, before.missingFrom(cataloguedMetrics(t, must(t, harness.Root))))
 }
 
 var catalogueRow = regexp.MustCompile("(?m)^\\| `(bucketdb_\\w+)` \\| (\\w+) \\|([^|]*)")
@@ -61,9 +45,6 @@ var catalogueRow = regexp.MustCompile("(?m)^\\| `(bucketdb_\\w+)` \\| (\\w+) \\|
 // cataloguedMetrics returns the metrics in a module's docs/reference/metrics.md, with their types and labels.
 func cataloguedMetrics(t *testing.T, module string) names {
 	page, err := os.ReadFile(filepath.Join(module, "docs", "reference", "metrics.md"))
-	if errors.Is(err, os.ErrNotExist) { // the manual of releases up to 0.4.0 is one directory
-		page, err = os.ReadFile(filepath.Join(module, "docs", "metrics.md"))
-	}
 	check(t, err)
 	found := names{}
 	for _, row := range catalogueRow.FindAllStringSubmatch(string(page), -1) {

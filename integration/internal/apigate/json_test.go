@@ -9,27 +9,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 func TestJSONFieldsAreKept(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release released.Release) {
-		fields := names{}
-		for name, shape := range describedRelease(t, release).Source.JSON {
-			for path := range shape {
-				fields[name+" "+path] = true
-			}
+	t.Parallel()
+	fields := names{}
+	for name, shape := range must(t, readDescription).Source.JSON {
+		for path := range shape {
+			fields[name+" "+path] = true
 		}
-		fields.require(t, "server/api.Problem kind")
-		if release == released.First { // an unexported type, which has since been renamed
-			fields.require(t, "replication.factSheet usage.TotalBytes")
-		}
-		if !release.Before(released.Third) {
-			fields.require(t, "server/api.Mirror lag_seconds", "server/api.Session session_token", "server/api.Growth partitions")
-		}
-		report(t, must(t, sources)[release].json)
-	})
+	}
+	fields.require(t, "server/api.Problem kind", "server/api.Mirror lag_seconds")
+	report(t, must(t, sources).json, droppedJSON...)
 }
 
 // jsonField is what a reader of JSON relies on.

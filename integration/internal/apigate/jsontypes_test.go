@@ -25,12 +25,12 @@ func declaredTypes(m *module) map[string]types.Type {
 
 // jsonShapes returns the shapes of the structs that have a json tag or are passed to encoding/json.
 // Local and anonymous structs are named by their position.
-func jsonShapes(m *module) map[string]jsonShape {
+func jsonShapes(m *module, wanted func(path string) bool) map[string]jsonShape {
 	shapes := map[string]jsonShape{}
 	for _, t := range append(taggedTypes(m), encodedTypes(m)...) {
 		t = element(t)
 		st, ok := t.Underlying().(*types.Struct)
-		if !ok || st.NumFields() == 0 || !m.owns(st.Field(0).Pkg().Path()) {
+		if !ok || st.NumFields() == 0 || !m.owns(st.Field(0).Pkg().Path()) || !wanted(st.Field(0).Pkg().Path()) {
 			continue
 		}
 		at := m.packages[0].Fset.Position(st.Field(0).Pos())

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 // currentBinary builds the working tree's binary once. TestMain sets it.
@@ -48,22 +47,6 @@ func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eachRelease runs a gate as one subtest for each release.
-func eachRelease(t *testing.T, gate func(*testing.T, released.Release)) {
-	t.Parallel()
-	for _, release := range released.All() {
-		t.Run(release.Name(), func(t *testing.T) { gate(t, release) })
-	}
-}
-
-// report fails the test once for each break of compatibility.
-func report(t *testing.T, breaks []string) {
-	t.Helper()
-	for _, b := range breaks {
-		t.Errorf("incompatible with the release: %s", b)
 	}
 }
 

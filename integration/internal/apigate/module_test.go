@@ -18,10 +18,11 @@ import (
 // module is one version of a Go module, type-checked without its tests.
 type module struct {
 	dir, path string
+	public    []string // the packages that users may import, relative to path
 	packages  []*packages.Package
 }
 
-func loadModule(dir string) (*module, error) {
+func loadModule(dir string, public []string) (*module, error) {
 	pkgs, err := packages.Load(&packages.Config{Dir: dir, BuildFlags: []string{"-trimpath", "-buildvcs=false"},
 		Mode: packages.LoadSyntax | packages.NeedModule}, "./...")
 	if err != nil {
@@ -38,7 +39,7 @@ func loadModule(dir string) (*module, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &module{dir: dir, path: pkgs[0].Module.Path, packages: pkgs}, nil
+	return &module{dir: dir, path: pkgs[0].Module.Path, public: public, packages: pkgs}, nil
 }
 
 // qualified names a package-level object relative to the module, such as "server/api.Client".
@@ -61,12 +62,18 @@ func (m *module) product() []*packages.Package {
 	})
 }
 
-// importable reports whether other modules can import p.
-func importable(p *packages.Package) bool {
-	return p.Name != "main" && len(p.Syntax) > 0 && !isInternal(p.PkgPath)
+func (m *module) relative(path string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(path, m.path), "/")
 }
 
-func isInternal(path string) bool { return strings.Contains(path+"/", "/internal/") }
+// isPublic reports whether users may import a package of the module.
+func (m *module) isPublic(path string) bool { return slices.Contains(m.public, m.relative(path)) }
+
+// showsJSON reports whether users see the JSON of a package's types: in the API, in the output of
+// commands, or in the events of webhooks.
+func (m *module) showsJSON(path string) bool {
+	return m.isPublic(path) || m.relative(path) == "cmd/bucketdb" || strings.HasSuffix(path, "/webhook")
+}
 
 // sourceDescription is what the gates need to know of a release's source.
 type sourceDescription struct {
@@ -80,12 +87,12 @@ type sourceDescription struct {
 	dir   string // has the source
 }
 
-func describeSource(dir string) (d sourceDescription, err error) {
-	m, err := loadModule(dir)
+func describeSource(dir string, public []string) (d sourceDescription, err error) {
+	m, err := loadModule(dir, public)
 	if err != nil {
 		return d, err
 	}
-	d = sourceDescription{dir: dir, Packages: importPaths(m), Exported: exportedNames(m), Variables: environmentVariables(m), JSON: jsonShapes(m)}
+	d = sourceDescription{dir: dir, Packages: importPaths(m), Exported: exportedNames(m), Variables: environmentVariables(m), JSON: jsonShapes(m, m.showsJSON)}
 	if d.Consumers, err = describeConsumers(m); err != nil {
 		return d, err
 	}
@@ -97,54 +104,34 @@ func describeSource(dir string) (d sourceDescription, err error) {
 type sourceReport struct{ api, consumers, json, environment []string }
 
 // compareSources runs all source gates on one load of a module, since loading is their main cost.
-func compareSources(dir string, releases ...sourceDescription) ([]sourceReport, error) {
-	current, err := loadModule(dir)
+func compareSources(dir string, public []string, release sourceDescription) (r sourceReport, err error) {
+	current, err := loadModule(dir, public)
 	if err != nil {
-		return nil, err
+		return r, err
 	}
-	reports := make([]sourceReport, len(releases))
-	variables, declared, shapes := environmentVariables(current), declaredTypes(current), jsonShapes(current)
-	for i, release := range releases {
-		reports[i] = sourceReport{json: jsonBreaks(release.JSON, shapes, declared), environment: release.Variables.missingFrom(variables)}
-		if reports[i].consumers, err = consumerBreaks(release, current); err != nil {
-			return nil, err
-		}
+	r.json = jsonBreaks(release.JSON, jsonShapes(current, current.owns), declaredTypes(current))
+	r.environment = release.Variables.missingFrom(environmentVariables(current))
+	if r.consumers, err = consumerBreaks(release, current); err != nil {
+		return r, err
 	}
 	goAPI, err := exportAPI(current) // last: it modifies the types
 	if err != nil {
-		return nil, err
+		return r, err
 	}
-	for i, release := range releases {
-		breaks, err := apiBreaks(release.goAPI, goAPI)
-		if err != nil {
-			return nil, err
-		}
-		reports[i].api = append(breaks, release.Packages.missingFrom(importPaths(current))...)
-	}
-	return reports, nil
+	r.api, err = apiBreaks(release.goAPI, goAPI)
+	r.api = append(r.api, release.Packages.missingFrom(importPaths(current))...)
+	return r, err
 }
 
-// sources compares each release with the working tree.
-var sources = sync.OnceValues(func() (map[released.Release]sourceReport, error) {
-	current, err := harness.Root()
+// sources compares the release with the working tree.
+var sources = sync.OnceValues(func() (sourceReport, error) {
+	current, rootErr := harness.Root()
+	d, err := readDescription()
+	if err = errors.Join(rootErr, err); err == nil {
+		d.Source.dir, err = released.Latest.Source(context.Background())
+	}
 	if err != nil {
-		return nil, err
+		return sourceReport{}, err
 	}
-	var releases []sourceDescription
-	for _, release := range released.All() {
-		d, err := readDescription(release)
-		if err == nil {
-			d.Source.dir, err = release.Source(context.Background())
-		}
-		if err != nil {
-			return nil, err
-		}
-		releases = append(releases, d.Source)
-	}
-	list, err := compareSources(current, releases...)
-	reports := map[released.Release]sourceReport{}
-	for i, r := range list {
-		reports[released.All()[i]] = r
-	}
-	return reports, err
+	return compareSources(current, released.PublicPackages(), d.Source)
 })

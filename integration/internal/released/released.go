@@ -33,6 +33,9 @@ const (
 // All returns the releases, oldest first.
 func All() []Release { return []Release{First, Second, Third, Fourth, Fifth} }
 
+// PublicPackages returns the packages that users may import, relative to the module.
+func PublicPackages() []string { return []string{"", "backup", "fs", "server/api", "storage/object"} }
+
 // Name is the release's version number, such as "0.3.0".
 func (r Release) Name() string {
 	return map[Release]string{First: "0.1.0", Second: "0.2.0", Third: "0.3.0", Fourth: "0.4.0", Fifth: "0.5.0"}[r]
