@@ -50,7 +50,7 @@ func runTests(m *testing.M) int {
 		"TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
 		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable",
 		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade",
-		"TestReleasedDataOpensWhole", "TestHeldUpgradeOfPreviousReleaseStaysOpen",
+		"TestReleasedDataOpensWhole", "TestKilledClusterOfEachReleaseOpensWhole", "TestKilledNodeOfEachReleaseOpensWhole",
 		"TestArchivedStoreOpensWhole", "TestShardsOnProcesses",
 		"TestWebhookOfEveryDoor", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients",
 	}, Alone: []string{"TestUpgradeAndReturn", "TestSiteIsLostAndRebuilt", "TestMachineSurvivesDeadDisks"}})

@@ -52,9 +52,7 @@ func (b *bench) deploy(binary string, buckets harness.Bucket, nodes int) (*deplo
 	if nodes == 1 {
 		c.Nodes[0].Peer, c.Nodes[0].Secret = "", "" // standalone, as "make run" starts it
 	}
-	if b.heldUpgrade {
-		err = b.foundWithRelease(c.Nodes[0], released.Third)
-	} else if b.openUpgrade && binary == b.binary {
+	if b.openUpgrade && binary == b.binary {
 		err = b.foundWithRelease(c.Nodes[0], released.Latest)
 	}
 	if err == nil {

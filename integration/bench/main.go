@@ -35,7 +35,6 @@ func main() {
 	flag.StringVar(&o.before, "before", "", "measure this `BINARY` in place of the latest release")
 	flag.StringVar(&o.built, "binary", "", "measure this `BINARY` as this build, and do not build the working tree")
 	flag.BoolVar(&o.openUpgrade, "open-upgrade", false, "measure this build in the formats of the latest release, as before an upgrade is finished")
-	flag.BoolVar(&o.heldUpgrade, "held-upgrade", false, "measure this build and the latest release in the formats of 0.3.0, as while the upgrade from that is held")
 	flag.BoolVar(&o.short, "short", false, "tiny sizes, to see that everything works")
 	flag.BoolVar(&o.full, "full", false, "the full sizes: 1 GiB files and the whole Go tree")
 	flag.StringVar(&o.tree, "tree", "", "copy and read this `DIRECTORY` of GOROOT/src")
@@ -59,7 +58,7 @@ func main() {
 type options struct {
 	parent, only, beside, before, built, tree, mountFlags string
 	all, list, short, full, noDelay                       bool
-	root, versioning, openUpgrade, heldUpgrade            bool
+	root, versioning, openUpgrade                         bool
 	nodes, repeat, objectCount, overwrite                 int
 	roundTrip                                             time.Duration
 }

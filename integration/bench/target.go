@@ -121,9 +121,6 @@ func (b *bench) starter(t *target, nodes int) func() error {
 		}
 		return release(released.Latest)
 	case firstRelease:
-		if b.heldUpgrade {
-			return func() error { return errors.New("the first release cannot open a store of 0.3.0: omit -held-upgrade") }
-		}
 		b.note("The client of %s is root.", released.First.Name())
 		return release(released.First)
 	case loopback, syncedLoopback:
