@@ -125,7 +125,7 @@ type run struct {
 // that are damaged in the cluster do not cause an error: they are counted in Report.Missing. So are
 // encrypted files if the directory has no key, and the lack of a snapshot: see Options.
 //
-// In format 2 it leaves a snapshot in the cluster, from which the next call learns what has changed.
+// It leaves a snapshot in the cluster, from which the next call learns what has changed.
 func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o Options) (Snapshot, Report, error) {
 	var f fallbacks
 	for {
@@ -162,7 +162,7 @@ func (r *run) describe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.head = Header{Cluster: cluster.Cluster, Started: dateBy(cluster), DateDoubted: cluster.Time.IsZero() && len(cluster.ClockWarnings) > 0}
+	r.head = Header{Format: format, Cluster: cluster.Cluster, Started: dateBy(cluster), DateDoubted: cluster.Time.IsZero() && len(cluster.ClockWarnings) > 0}
 	if r.head.Bucket, err = r.readSettings(ctx); err != nil {
 		return err
 	}
@@ -174,8 +174,7 @@ func (r *run) describe(ctx context.Context) error {
 		}
 		r.source, r.head.Source, r.head.Chosen = frozenBucket{reader: from}, new(from.Snapshot()), true
 	}
-	r.head.Format, err = r.dir.chooseFormat(cluster)
-	return err
+	return nil
 }
 
 func (r *run) readSettings(ctx context.Context) (api.Bucket, error) {
@@ -211,7 +210,6 @@ func (r *run) attempt(ctx context.Context) (Snapshot, Report, error) {
 	if err != nil {
 		return Snapshot{}, Report{}, err
 	}
-	defer w.close()
 
 	inCluster, _ := r.client.Snapshots(ctx, r.bucket, false) // a cluster that lists none takes none
 	base := baseAmong(whole, &r.head, inCluster)
@@ -264,7 +262,7 @@ func (r *run) save(ctx context.Context, w *writer, whole []described, left []Sna
 	}
 	switch {
 	case base == nil:
-	case r.noBase, r.head.Source == nil, r.head.Format == flatFormat:
+	case r.noBase, r.head.Source == nil:
 		base = nil
 	case base.Header.Bucket.Versioning == "" && r.head.Bucket.Versioning != "": // even its unchanged files have IDs now
 		base = nil
@@ -288,7 +286,7 @@ func (r *run) save(ctx context.Context, w *writer, whole []described, left []Sna
 	}
 	r.openEarlier(left...)
 	r.known = sync.OnceValue(func() pieceSet { return r.earlierPieces(ctx) })
-	r.head.History = r.history != nil && r.head.Format != flatFormat
+	r.head.History = r.history != nil
 	if err := w.begin(&r.head); err != nil {
 		return Report{}, err
 	}
@@ -300,7 +298,7 @@ func (r *run) save(ctx context.Context, w *writer, whole []described, left []Sna
 }
 
 // openHistory reads the first page of the changes since the base, or else of everything. It leaves
-// r.history nil, and sets r.noHistory, if the cluster or the bucket's policy allows neither.
+// r.history nil, and sets r.noHistory, if the bucket's policy allows neither.
 func (r *run) openHistory(ctx context.Context, base *described) error {
 	if r.noHistory != nil {
 		return nil
@@ -320,7 +318,7 @@ func (r *run) openHistory(ctx context.Context, base *described) error {
 			return byKeyError{err.Error()}
 		}
 		r.noHistory = err
-	case object.IsKind(err, object.KindNotSupported), object.IsKind(err, object.KindPermission):
+	case object.IsKind(err, object.KindPermission):
 		r.noHistory = err
 	default:
 		return r.explainHistory(ctx, err)
@@ -329,21 +327,11 @@ func (r *run) openHistory(ctx context.Context, base *described) error {
 }
 
 // reportGaps adds to a report what the snapshot lacks besides its missing names.
-func (r *run) reportGaps(report *Report, encrypted bool) {
+func (r *run) reportGaps(report *Report) {
 	for _, gap := range r.head.gaps(Options{}) {
 		report.addPartial("", fmt.Sprint(gap, historyUnread, ": ", r.noHistory))
 	}
 	if r.head.Inconsistent {
 		report.addPartial("", fmt.Sprintf("%s, because no snapshot could be used (--allow-inconsistent accepts that): %v", inconsistency, r.noSnapshot))
-	}
-	if r.head.Format != flatFormat {
-		return
-	}
-	b := r.head.Bucket
-	if b.Versioning != "" {
-		report.addPartial("", "its noncurrent versions, version IDs and locks, which format 1 cannot hold: use format 2")
-	}
-	if !b.Encryption && (encrypted || r.history == nil && b.Versioning != "") {
-		report.addPartial("", "the record of which of its files are encrypted, which format 1 cannot hold: use format 2")
 	}
 }

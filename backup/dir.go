@@ -15,8 +15,6 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/internal/filelock"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -47,17 +45,15 @@ type Dir struct {
 	key    *Key       // nil if it is not encrypted
 	root   *os.File   // the directory itself
 	closer io.Closer  // closes root, and unlocks it if this is the writer
-	saving sync.Mutex // gives each configuration its own name, and guards format
-	format int        // of new snapshots; 0 until the first backup chooses it
+	saving sync.Mutex // gives each configuration its own name
 }
 
 // DirOptions are the options of OpenWith and CreateWith.
 type DirOptions struct {
 	// Key encrypts a new directory, and is needed for every use of it from then on.
 	Key *Key
-	// Format is that of new snapshots. 1 has only current files, and release 0.4.0 reads it. 2 also has
-	// versions and locks, and a run writes only what has changed; a directory that has it keeps it. With
-	// 0, the format is 2 unless the cluster can still return to 0.4.0. Earlier snapshots stay as they are.
+	// Format is that of new snapshots: 2, or 0 for the newest. Format 1 is read and continued in format
+	// 2, but not written. Earlier snapshots stay as they are.
 	Format int
 }
 
@@ -67,7 +63,7 @@ func Open(path string) (*Dir, error) { return OpenWith(path, DirOptions{}) }
 // OpenWith is Open with options. It fails with KindInvalid if the key is not the directory's.
 func OpenWith(path string, o DirOptions) (*Dir, error) {
 	d := &Dir{path: path, key: o.Key}
-	if err := d.identify(); err != nil {
+	if _, err := d.identify(); err != nil {
 		return nil, err
 	}
 	if _, err := os.Stat(d.listsDir()); err != nil {
@@ -85,12 +81,10 @@ func Create(path string) (*Dir, error) { return CreateWith(path, DirOptions{}) }
 // CreateWith is Create with options. It fails with KindInvalid if they contradict the directory.
 func CreateWith(path string, o DirOptions) (*Dir, error) {
 	switch {
-	case o.Format < 0 || o.Format > format:
-		return nil, object.Errorf(object.KindInvalid, "there is no backup format %d: give %d or %d", o.Format, flatFormat, format)
-	case o.Key != nil && o.Format == flatFormat:
-		return nil, object.Errorf(object.KindInvalid, "a backup of format %d cannot be encrypted", flatFormat)
-	case o.Key != nil:
-		o.Format = format
+	case o.Format == flatFormat:
+		return nil, object.Errorf(object.KindInvalid, "backup format %d can be read, but not written: omit the format, and a directory of format %[1]d continues in format %d", flatFormat, format)
+	case o.Format != 0 && o.Format != format:
+		return nil, object.Errorf(object.KindInvalid, "there is no backup format %d: give %d, or omit it", o.Format, format)
 	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
@@ -100,15 +94,16 @@ func CreateWith(path string, o DirOptions) (*Dir, error) {
 		return nil, err
 	}
 	d := &Dir{path: path, key: o.Key, root: lock.File, closer: lock}
-	if err := d.create(o.Format); err != nil {
+	if err := d.create(); err != nil {
 		d.Close()
 		return nil, err
 	}
 	return d, nil
 }
 
-func (d *Dir) create(wanted int) error {
-	if err := d.identify(); err != nil {
+func (d *Dir) create() error {
+	found, err := d.identify()
+	if err != nil {
 		return err
 	}
 	names, err := os.ReadDir(d.path)
@@ -118,69 +113,39 @@ func (d *Dir) create(wanted int) error {
 	if _, err := os.Lstat(d.listsDir()); err != nil && len(names) > 0 {
 		return object.Errorf(object.KindInvalid, "%s contains other files: give a directory that is new, empty, or contains backups", d.path)
 	}
-	if wanted != 0 && wanted < d.format {
-		return object.Errorf(object.KindInvalid, "%s has format %d, and keeps it: give a new directory for format %d", d.path, d.format, wanted)
-	}
-	if err := d.prepare(); err != nil {
+	if err := d.prepare(); err != nil || found == format {
 		return err
 	}
-	return d.setFormat(wanted)
+	return replaceFile(filepath.Join(d.path, formatFile), nil, fmt.Appendln(nil, format))
 }
 
-// identify checks that the key is the directory's, and reads its format.
-func (d *Dir) identify() error {
+// identify checks that the key is the directory's, and returns its format.
+func (d *Dir) identify() (int, error) {
 	entries, _ := os.ReadDir(d.path) // the caller reports one that cannot be read
 	for _, e := range entries {
 		encrypted := strings.HasPrefix(e.Name(), encryptedDir) && len(e.Name()) == len(encryptedDir)+16
 		switch {
 		case e.Name() == d.key.listsDir():
 		case encrypted && d.key == nil:
-			return object.Errorf(object.KindInvalid, "%s is encrypted: name its key with --backup-key", d.path)
+			return 0, object.Errorf(object.KindInvalid, "%s is encrypted: name its key with --backup-key", d.path)
 		case encrypted:
-			return object.Errorf(object.KindInvalid, "%s is encrypted with another key", d.path)
+			return 0, object.Errorf(object.KindInvalid, "%s is encrypted with another key", d.path)
 		case e.Name() == snapshotsDir:
-			return object.Errorf(object.KindInvalid, "%s is not encrypted: omit the key, or start an encrypted backup in a new directory", d.path)
+			return 0, object.Errorf(object.KindInvalid, "%s is not encrypted: omit the key, or start an encrypted backup in a new directory", d.path)
 		}
 	}
 	path := filepath.Join(d.path, formatFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return flatFormat, nil
 	} else if err != nil {
-		return err
+		return 0, err
 	}
-	if d.format, err = strconv.Atoi(string(bytes.TrimSpace(text))); err != nil || d.format < flatFormat {
-		return object.Errorf(object.KindInvalid, "%s does not have the number of a backup format, such as %d", path, format)
+	found, err := strconv.Atoi(string(bytes.TrimSpace(text)))
+	if err != nil || found < flatFormat {
+		return 0, object.Errorf(object.KindInvalid, "%s does not have the number of a backup format, such as %d", path, format)
 	}
-	return checkFormat(d.path, d.format)
-}
-
-func (d *Dir) setFormat(wanted int) error {
-	if wanted <= d.format {
-		return nil
-	}
-	if wanted > flatFormat {
-		if err := replaceFile(filepath.Join(d.path, formatFile), nil, fmt.Appendln(nil, wanted)); err != nil {
-			return err
-		}
-	}
-	d.format = wanted
-	return nil
-}
-
-// chooseFormat returns the format of a new snapshot. A backup is the way back from a failed upgrade, so
-// a directory stays one that 0.4.0 reads for as long as the cluster can return to that.
-func (d *Dir) chooseFormat(cluster api.Cluster) (int, error) {
-	d.saving.Lock()
-	defer d.saving.Unlock()
-	if d.format != 0 {
-		return d.format, nil
-	}
-	chosen := flatFormat
-	if cluster.Upgrade != nil && formats.History.In(cluster.Upgrade.Protocol) {
-		chosen = format
-	}
-	return chosen, d.setFormat(chosen)
+	return found, checkFormat(d.path, found)
 }
 
 func lockForWriting(path string) (*filelock.File, error) {

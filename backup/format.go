@@ -16,7 +16,7 @@ import (
 const (
 	// format is the newest version. Its snapshots have history, and keep their entries in segments.
 	format = 2
-	// flatFormat is that of 0.4.0 and earlier: one file with a line for each current name.
+	// flatFormat is only read. It is one file with a line for each current name.
 	flatFormat = 1
 )
 

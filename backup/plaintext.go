@@ -36,7 +36,7 @@ func (r *run) checkPlaintext(ctx context.Context, j *job, n *object.Inode) error
 	}
 	o := api.HistoryOptions{Snapshot: r.head.Source, Prefix: string(j.entry.Path), Limit: 16} // the current file comes first
 	page, err := r.client.History(ctx, r.bucket, o)
-	if err != nil && !object.IsKind(err, object.KindNotSupported) && !object.IsKind(err, object.KindPermission) {
+	if err != nil && !object.IsKind(err, object.KindPermission) {
 		return err
 	}
 	for _, h := range page.Entries {

@@ -96,18 +96,17 @@ func (r *run) run(ctx context.Context, w *writer) (_ Report, err error) {
 	if err == nil {
 		err = listed
 	}
-	r.reportGaps(&out.report, out.encrypted)
+	r.reportGaps(&out.report)
 	return out.report, err
 }
 
 // recorder writes the entries of finished jobs.
 type recorder struct {
 	*run
-	w         *writer
-	report    Report
-	lost      string              // a directory that is gone
-	firsts    map[api.Name]*Entry // the first names of files that have several, unless they were replaced
-	encrypted bool                // some file is
+	w      *writer
+	report Report
+	lost   string              // a directory that is gone
+	firsts map[api.Name]*Entry // the first names of files that have several, unless they were replaced
 }
 
 // underName returns a file's record for another of its names, which was listed with own. The names differ in
@@ -142,16 +141,8 @@ func (o *recorder) record(ctx context.Context, j *job) error {
 		o.firsts[e.Path] = e
 	}
 	o.report.Entries, o.report.Bytes = o.report.Entries+1, o.report.Bytes+j.moved
-	o.encrypted = o.encrypted || e.Encrypted && !e.CustomerKey
 	if e.Missing != "" {
 		o.report.add(e.label(), e.Missing)
-	}
-	switch {
-	case o.head.Format != flatFormat:
-	case e.Link != "" && e.Missing == "":
-		e = &Entry{Path: e.Path, Link: e.Link}
-	default:
-		e = &Entry{Path: e.Path, Node: e.Node, Pieces: e.Pieces, Missing: e.Missing}
 	}
 	return o.w.write(e)
 }

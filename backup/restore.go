@@ -34,7 +34,7 @@ type restoring struct {
 	resumed  bool // some of it may be there
 	occupied bool // the bucket has names, and no restore in progress
 
-	exact     bool           // the cluster stores a file with its IDs and times; see put
+	exact     bool           // the user may store a file with its IDs and times; see put
 	history   bool           // versions and markers are restored
 	locks     bool           // and so are their locks
 	plaintext bool           // nothing is to be encrypted

@@ -21,7 +21,7 @@ const (
 	staged = ".bucketdb-restoring-"
 )
 
-// make makes a file, or anything else that is no directory, in a cluster that cannot store versions.
+// make makes a file, or anything else that is no directory, for a user who may not store versions.
 func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e *Entry) error {
 	want := e.Node.Inode
 	if t.resumed {
@@ -38,8 +38,7 @@ func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e 
 		}
 	}
 	if e.Encrypted && !t.encrypts {
-		return object.Errorf(object.KindNotSupported, "it was encrypted, and restoring that needs the owner role and a finished upgrade "+
-			"from 0.4.0. Or pass --without-encryption to restore it as plaintext")
+		return object.Errorf(object.KindNotSupported, "it was encrypted, and restoring that needs the owner role. Or pass --without-encryption to restore it as plaintext")
 	}
 	n, err := (*object.Inode)(nil), error(nil)
 	simple := usual(name) && fitsOneBody(e) && isLight(want) && !needsNewETag(want)

@@ -11,8 +11,7 @@ import (
 
 // This file restores files and markers through the bucket's history, each in one request.
 
-// probe finds out whether the cluster stores versions. One that does refuses a version of a
-// directory as invalid, and any other does not know the request.
+// probe finds out whether the user may store versions: then a version of a directory is refused as invalid.
 func (t *restoring) probe(ctx context.Context) error {
 	dir := api.HistoryEntry{Key: staged + "probe/", Node: api.Inode{Inode: &object.Inode{Type: object.TypeDirectory}}}
 	_, err := t.client.PutVersion(ctx, t.bucket, api.NewVersion{Entry: dir}, nil)
@@ -20,11 +19,8 @@ func (t *restoring) probe(ctx context.Context) error {
 	case object.IsKind(err, object.KindInvalid):
 		t.exact = true
 	case object.IsKind(err, object.KindPermission) && !t.history: // current files can also be written by inode
-	case !object.IsKind(err, object.KindNotSupported):
+	default:
 		return err
-	case t.history:
-		t.history, t.locks = false, false
-		t.notePartial("", "its noncurrent versions, version IDs and locks, which a cluster stores only once its upgrade from 0.4.0 is finished; --current-only omits them")
 	}
 	return nil
 }

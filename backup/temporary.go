@@ -26,10 +26,6 @@ const (
 func (r *run) freeze(ctx context.Context) (release func() error, failed error) {
 	s := api.Snapshot{Name: r.head.Started.Format(temporaryName), Backup: true}
 	made, failed := r.client.CreateBackupSnapshot(ctx, r.bucket, s.Name)
-	if object.IsKind(failed, object.KindNotSupported) {
-		s.Backup = false
-		made, failed = r.client.CreateSnapshot(ctx, r.bucket, s.Name)
-	}
 	if failed == nil {
 		r.source, r.head.Source = frozenBucket{r.client.SnapshotReader(r.bucket, made), true}, &made
 	}

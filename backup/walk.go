@@ -7,8 +7,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file lists a bucket directory by directory. That shows no versions, so it is only for a cluster
-// or a policy that offers no history.
+// This file lists a bucket directory by directory. That shows no versions, so it is only for a bucket
+// whose policy or damage rules out the history.
 
 // addTree queues all names of the bucket.
 func (r *run) addTree(ctx context.Context) error {

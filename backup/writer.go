@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
-	"hash"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,15 +15,12 @@ import (
 // writer writes a snapshot. What it names is durable before a line that names it is written, so that a run that was
 // killed leaves lines that the next one can rely on.
 //
-// In format 1 it appends to the file. In format 2 the file is short, and each sync replaces it.
+// The entries are in segments, so the file is short, and each sync replaces it.
 type writer struct {
 	dir    *Dir
 	path   string // of the finished snapshot
 	head   []byte // the first line
-	tree   *tree  // nil in format 1
-	file   *os.File
-	buf    bytes.Buffer // what file lacks
-	sum    hash.Hash    // of the lines, in format 1
+	tree   *tree
 	end    End
 	dirty  bool          // an entry was written since the last sync
 	synced time.Time     // the end of the last sync
@@ -34,9 +29,8 @@ type writer struct {
 
 const (
 	// A run that is killed loses what it did since the last sync. They take a twentieth of the time at most.
-	syncEvery  = time.Second
-	syncShare  = 20
-	syncBuffer = 16 << 20 // bytes of lines
+	syncEvery = time.Second
+	syncShare = 20
 )
 
 // newWriter begins a snapshot under a free name, which may advance head.Started.
@@ -70,28 +64,14 @@ func (d *Dir) newWriter(head *Header) (*writer, error) {
 
 // begin durably makes the snapshot one that has only a header. It can be called again to change that.
 func (w *writer) begin(head *Header) (err error) {
-	w.close()
 	if w.head, err = encode(line{Header: head}); err != nil {
 		return err
 	}
 	if err := replaceFile(w.path+unfinished, w.dir.key, w.head); err != nil {
 		return err
 	}
-	if w.synced = time.Now(); head.Format == flatFormat {
-		w.sum = sha256.New()
-		w.sum.Write(w.head)
-		w.file, err = os.OpenFile(w.path+unfinished, os.O_WRONLY|os.O_APPEND, 0)
-	} else {
-		w.tree = &tree{dir: w.dir}
-	}
-	return cmp.Or(err, syncEach(filepath.Dir(w.path), w.dir.listsDir()))
-}
-
-func (w *writer) close() {
-	if w.file != nil {
-		w.file.Close() // it was synced
-		w.file = nil
-	}
+	w.synced, w.tree = time.Now(), &tree{dir: w.dir}
+	return syncEach(filepath.Dir(w.path), w.dir.listsDir())
 }
 
 func encode(l line) ([]byte, error) {
@@ -131,17 +111,14 @@ func (w *writer) write(e *Entry) error {
 	if err != nil {
 		return err
 	}
-	if w.tree == nil {
-		w.buf.Write(text)
-		w.sum.Write(text)
-	} else if err := w.tree.addEntry(e, text); err != nil {
+	if err := w.tree.addEntry(e, text); err != nil {
 		w.dirty = false // the tree has lost lines, so what the last sync wrote must stay
 		return err
 	}
 	if w.dirty, w.end.Entries = true, w.end.Entries+1; e.Missing != "" {
 		w.end.Missing++
 	}
-	if w.buf.Len() < syncBuffer && w.rest() > 0 {
+	if w.rest() > 0 {
 		return nil
 	}
 	return w.sync()
@@ -155,18 +132,12 @@ func (w *writer) sync() error {
 }
 
 // syncWith makes all entries durable, and then the last line if one is given.
-func (w *writer) syncWith(last []byte) (err error) {
+func (w *writer) syncWith(last []byte) error {
 	start := time.Now()
 	if err := cmp.Or(w.dir.syncData(), w.dir.sync()); err != nil {
 		return err
 	}
-	if w.tree != nil {
-		err = replaceFile(w.path+unfinished, w.dir.key, slices.Concat(w.head, w.tree.top(), last))
-	} else {
-		w.buf.Write(last)
-		_, err = w.buf.WriteTo(w.file)
-		err = cmp.Or(err, w.file.Sync())
-	}
+	err := replaceFile(w.path+unfinished, w.dir.key, slices.Concat(w.head, w.tree.top(), last))
 	w.dirty, w.synced = false, time.Now()
 	w.took = w.synced.Sub(start)
 	return err
@@ -174,14 +145,11 @@ func (w *writer) syncWith(last []byte) (err error) {
 
 // finish writes the last line and gives the snapshot its name.
 func (w *writer) finish() error {
-	if w.tree != nil {
-		if err := w.tree.finish(); err != nil {
-			return err
-		}
-		w.sum = sha256.New()
-		w.sum.Write(slices.Concat(w.head, w.tree.top()))
+	if err := w.tree.finish(); err != nil {
+		return err
 	}
-	w.end.Finished, w.end.SHA256 = time.Now().UTC(), w.sum.Sum(nil)
+	sum := sha256.Sum256(slices.Concat(w.head, w.tree.top()))
+	w.end.Finished, w.end.SHA256 = time.Now().UTC(), sum[:]
 	last, err := encode(line{End: &w.end})
 	if err != nil {
 		return err

@@ -43,13 +43,12 @@ type pinnedBackend interface {
 	ClusterID() string
 	ExpectCluster(id string, former ...string)
 	OnClusterChange(record func(id string, former []string))
-	SetLandmark(dir *object.Inode)
 }
 
 // pinCluster keeps all workers of a mount with one cluster. The origin has only the ID with which a worker
 // began, and nodes that a recovery has given up still respond under that. So the journal overrides
 // every ID that it knows. Another one is newer than the record, which a worker of 0.4.0 does not update.
-func pinCluster(b pinnedBackend, root *object.Inode, j *journal.Journal) {
+func pinCluster(b pinnedBackend, j *journal.Journal) {
 	var record journal.Record
 	for r, v := range journal.Inherited[journal.Cluster](j) {
 		record = r
@@ -59,7 +58,6 @@ func pinCluster(b pinnedBackend, root *object.Inode, j *journal.Journal) {
 			b.ExpectCluster(id, append(v.Former, v.ID)...)
 		}
 	}
-	b.SetLandmark(root)
 	b.OnClusterChange(func(id string, former []string) { j.Put(&record, &journal.Cluster{ID: id, Former: former}) })
 }
 
@@ -152,7 +150,6 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	}
 	if b, ok := o.Backend.(pinnedBackend); ok { // until the journal may be read
 		b.ExpectCluster(old.Cluster)
-		b.SetLandmark(&old.Root)
 	}
 	t := client.Target{Backend: o.Backend, Bucket: old.Bucket, Root: &old.Root, BucketRoot: old.BucketRoot,
 		User: api.Login{User: old.User, Role: old.Role, Required: old.Required, Labels: old.Labels}}

@@ -8,7 +8,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestWorkersKeepTheNewestClusterID(t *testing.T) {
@@ -28,7 +27,7 @@ func TestWorkersKeepTheNewestClusterID(t *testing.T) {
 			t.Fatal(err)
 		}
 		client.ExpectCluster(worker.begins)
-		pinCluster(client, &object.Inode{}, j)
+		pinCluster(client, j)
 		if got := client.ClusterID(); got != worker.keeps {
 			t.Errorf("%+v: it keeps %q", worker, got)
 		}

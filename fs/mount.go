@@ -134,7 +134,7 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 		}
 	}
 	if b, ok := o.Backend.(pinnedBackend); ok {
-		pinCluster(b, t.Root, j)
+		pinCluster(b, j)
 	}
 	s := &Server{dir: o.Dir, connection: origin.Connection, done: make(chan struct{})}
 	f := newFilesystem(o, t, disk, origin, j, s.fail)

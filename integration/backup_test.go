@@ -201,13 +201,6 @@ func oneVersionEach(t *testing.T, dir string) {
 	}
 }
 
-// TestBackupGoesOn: a backup that was killed is gone on with, and the next one reads only what changed.
-func TestBackupGoesOn(t *testing.T) {
-	need.Long(t)
-	t.Run("format 1", func(t *testing.T) { resumeBackup(t, "1", 0) })
-	t.Run("format 2", func(t *testing.T) { resumeBackup(t, "2", 1) })
-}
-
 // entriesIn counts the entries that the lines of a snapshot stand for.
 func entriesIn(raw []byte) (entries int) {
 	for text := range bytes.Lines(raw) {
@@ -219,8 +212,9 @@ func entriesIn(raw []byte) (entries int) {
 	return entries
 }
 
-// resumeBackup expects a finished run to keep so many snapshots in the cluster.
-func resumeBackup(t *testing.T, format string, kept int) {
+// TestBackupGoesOn: a backup that was killed is gone on with, and the next one reads only what changed.
+func TestBackupGoesOn(t *testing.T) {
+	need.Long(t)
 	n := startNode(t)
 	c := client(t, n, api.ClientOptions{})
 	_, err := c.CreateBucket(t.Context(), "box", "")
@@ -251,7 +245,7 @@ func resumeBackup(t *testing.T, format string, kept int) {
 	t.Cleanup(door.Close)
 	dir := filepath.Join(t.TempDir(), "backup")
 	backup := func() *exec.Cmd {
-		return exec.Command(bin(t), "backup", "create", dir, "--format", format, "--endpoint", door.URL)
+		return exec.Command(bin(t), "backup", "create", dir, "--endpoint", door.URL)
 	}
 
 	limit.Store(200)
@@ -309,7 +303,7 @@ func resumeBackup(t *testing.T, format string, kept int) {
 	if n := run(); n > 10 {
 		t.Errorf("for one change %d files were asked for", n)
 	}
-	wantSnapshots("in the end", kept)
+	wantSnapshots("in the end", 1)
 	cli(t, n, "backup", "restore", dir, "box", "--as", "back")
 	if want, got := keys(t, c, "box"), keys(t, c, "back"); want != got {
 		t.Errorf("there were\n%s, and now there are\n%s", want, got)

@@ -129,7 +129,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 	c.Flags().BoolVar(&o.KeepNoSnapshot, "keep-no-snapshot", false, "leave no snapshot in the cluster, so that the next run lists all files")
 	c.Flags().BoolVar(&o.AllowInconsistent, "allow-inconsistent", false, "accept a backup that had to be read file by file, without a snapshot")
 	c.Flags().BoolVar(&o.WithoutEncryption, "without-encryption", false, "save encrypted files as plaintext if the directory has no key")
-	c.Flags().IntVar(&format, "format", 0, "write format `N`: 2 has versions and locks, and every release reads 1 (default: 2)")
+	c.Flags().IntVar(&format, "format", 0, "write format `N`, which must be 2; format 1 can only be read")
 	return c
 }
 

@@ -231,7 +231,8 @@ func TestNewestBackupHasTheNewestState(t *testing.T) {
 	s.write("box", "text", "new")
 	for _, format := range []string{"1", "2"} {
 		dir := t.TempDir()
-		s.ok("backup", "create", dir, "box", "--format", format)
+		s.ok("backup", "create", dir, "box")
+		s.toFormat(dir, format)
 		s.ok("backup", "create", dir, "box", "--from-snapshot", "last-year")
 		list := strings.Fields(s.ok("backup", "list", dir))
 		if list[0] <= list[2] {

@@ -25,8 +25,6 @@ func saveConfiguration(ctx context.Context, client *api.Client, dir *backup.Dir)
 	switch {
 	case object.IsKind(err, object.KindNotFound):
 		return "users and their keys are not saved until 'bucketdb cluster key FILE' sets a key to seal them with", nil
-	case object.IsKind(err, object.KindNotSupported):
-		return "users and their keys are not saved until the cluster is upgraded", nil
 	case err == nil:
 		var cluster api.Cluster
 		if cluster, err = client.Cluster(ctx); err == nil {

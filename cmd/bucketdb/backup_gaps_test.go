@@ -112,7 +112,6 @@ func TestBackupWithoutHistoryIsIncomplete(t *testing.T) {
 	s.must(s.Client.SetVersioning(t.Context(), "box", true))
 	s.Put("box", "file", "file")
 	s.deny("s3:ListBucketVersions", "box")
-	reader.want(exitFailure, "format 1 cannot hold", "backup", "create", t.TempDir(), "box", "--format", "1", "--without-encryption")
 	reader.want(exitFailure, "missing: file: it may be encrypted", "backup", "create", t.TempDir(), "box")
 
 	const versions, encryption = "missing: bucket %s: its noncurrent versions", "which of its files are encrypted"
@@ -208,15 +207,6 @@ func TestRestoreNamesMissingEncryptionKeys(t *testing.T) {
 	}
 }
 
-func TestFormat1FailsIfItForgetsEncryption(t *testing.T) {
-	s := newSession(t)
-	for range 2 { // without versioning, and with it
-		_, said := s.encryptedBackup(exitFailure, "--format", "1")
-		wantOutput(t, said, "the record of which of its files are encrypted")
-		s.ok("bucket", "versioning", "box", "on")
-	}
-}
-
 func TestRestoreAppliesOnlyDisabledLifecycleRules(t *testing.T) {
 	t.Parallel()
 	n, _ := testnode.Start(t, "", server.Options{Lifecycle: s3.Lifecycle()})
@@ -292,16 +282,6 @@ func TestPlaintextCopyDoesNotCountAsRestored(t *testing.T) {
 	}
 }
 
-func TestRestoreDuringAnUpgradeStoresNoPlaintextUnasked(t *testing.T) {
-	s, open := newSession(t), session{testnode.WithoutHistory(t)}
-	dir, _ := s.encryptedBackup(exitOK)
-	open.fails(exitFailure, "missing: secret: it was encrypted", "backup", "restore", dir)
-	wantOutput(t, open.Keys("box"), "open")
-	open.fails(exitFailure, "secret", "cat", "box/secret")
-	open.ok("backup", "restore", dir, "--without-encryption")
-	wantOutput(t, open.ok("cat", "box/secret"), "secret")
-}
-
 func TestLiveBackupHasTheAttributesOfAFileThatReplacedTheListedOne(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.must(s.Client.SetVersioning(t.Context(), "box", true))
@@ -355,7 +335,8 @@ func TestExtractSaysThatASnapshotHasNoVersions(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.ok("bucket", "versioning", "box", "on")
 	s.Put("box", "file", "file")
-	s.fails(exitFailure, "format 1", "backup", "create", dir, "box", "--format", "1")
+	s.ok("backup", "create", dir, "box")
+	s.toFormat(dir, "1")
 	wantOutput(t, s.Shell(dir, `python3 extract.py --versions box all 2>&1 || echo failed; python3 extract.py box current && cat all/file`),
 		"no noncurrent versions", "failed\nfile")
 }

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -326,7 +325,9 @@ func TestBackupContinuesFormat1InFormat2(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.fillRecords()
 	s.fails(exitFailure, "no backup format 3", "backup", "create", dir, "box", "--format", "3")
-	s.fails(exitFailure, "its noncurrent versions", "backup", "create", dir, "box", "--format", "1")
+	s.ok("backup", "create", dir, "box", "--format", "2")
+	s.toFormat(dir, "1")
+	s.fails(exitFailure, "format 1 can be read, but not written", "backup", "create", dir, "box", "--format", "1")
 	flat := strings.Fields(s.ok("backup", "list", dir))[0]
 	if got := s.Shell(dir, `cat snapshots/box/* | grep -c '"format":1'; ls`); got != "1\ndata\nextract.py\nsnapshots\n" {
 		t.Errorf("the directory has %s", got)
@@ -337,29 +338,11 @@ func TestBackupContinuesFormat1InFormat2(t *testing.T) {
 		t.Errorf("format 1 restores %s", s.history("flat"))
 	}
 
-	s.fails(exitFailure, "keeps it", "backup", "create", dir, "box", "--format", "1")
+	wantOutput(t, s.Shell(dir, "cat FORMAT"), "2")
 	s.ok("backup", "forget", dir, "--keep-last", "1")
 	s.ok("backup", "check", dir)
 	s.ok("backup", "restore", dir, "box", "--as", "back", "--with-locks")
 	s.wantHistory("back", s.history("box"))
-}
-
-func TestBackupDuringAnUpgradeSaysWhatItLacks(t *testing.T) {
-	s, open, dir := newSession(t), session{testnode.WithoutHistory(t)}, t.TempDir()
-	s.fillRecords()
-	s.ok("backup", "create", dir, "box")
-	open.fails(exitFailure, "its noncurrent versions", "backup", "restore", dir, "box")
-	open.ok("backup", "restore", dir, "box", "--as", "current", "--current-only")
-	if open.Keys("box") != s.Keys("box") || open.Keys("current") != s.Keys("box") {
-		t.Errorf("the keys are %s and %s", open.Keys("box"), open.Keys("current"))
-	}
-
-	held := filepath.Join(t.TempDir(), "held")
-	open.fails(exitFailure, "format 1 cannot hold", "backup", "create", held, "box", "--without-encryption")
-	wantOutput(t, s.Shell(held, "cat snapshots/box/*"), `"format":1`, `"source":`)
-	if list, err := open.Client.Snapshots(t.Context(), "box", false); err != nil || len(list) > 0 {
-		t.Errorf("the backup has left %v: %v", list, err)
-	}
 }
 
 func TestOnePathIsListedAndRestoredAlone(t *testing.T) {
@@ -373,7 +356,8 @@ func TestOnePathIsListedAndRestoredAlone(t *testing.T) {
 	}
 	for _, format := range []string{"1", "2"} {
 		dir := t.TempDir()
-		s.ok("backup", "create", dir, "box", "--format", format)
+		s.ok("backup", "create", dir, "box")
+		s.toFormat(dir, format)
 		for i, c := range []struct{ path, keys string }{
 			{"top/dir", "top/dir/one top/dir/sub/y top/dir/two top/dir/x"},
 			{"top/dir/sub/", "top/dir/sub/y"},

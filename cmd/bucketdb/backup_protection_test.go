@@ -51,7 +51,8 @@ func TestRestoreWithoutKeysSkipsEncryptedFiles(t *testing.T) {
 	keyless := session{node}
 	for format, restored := range map[string]string{"1": "", "2": "open"} { // format 1 has only the bucket's setting
 		dir := t.TempDir()
-		s.want(exitOK, "", "backup", "create", dir, "box", "--without-encryption", "--format", format)
+		s.want(exitOK, "", "backup", "create", dir, "box", "--without-encryption")
+		s.toFormat(dir, format)
 		keyless.ok("mb", "existing-"+format)
 		for _, bucket := range []string{"new-" + format, "existing-" + format} {
 			restore := []string{"backup", "restore", dir, "box", "--as", bucket}

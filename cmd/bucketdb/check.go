@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,8 +37,7 @@ remaining chunks. A single node compares only names. --headers reads all headers
 days on hard disks. The report says which was done.
 
 The check also compares the replicas of each partition: it appends an empty entry to the
-partition's log, and every replica hashes its metadata as of that entry. The report names the
-nodes that are too old to take part, and they do not change the exit code.
+partition's log, and every replica hashes its metadata as of that entry.
 
 The report explains each kind of finding and what to do about it. For scripts, --json lists
 the kinds under "findings":
@@ -118,19 +116,15 @@ func (a *app) check(ctx context.Context, last bool, o api.CheckOptions) (s api.C
 		return s, err
 	}
 	o.Progress = a.checkProgress()
-	if s, err = client.RunCheck(ctx, o); object.IsKind(err, object.KindNotSupported) && s.ID == "" && !o.Headers {
-		s.Result, err = a.checkInOneRequest(ctx)
-	}
+	s, err = client.RunCheck(ctx, o)
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		err = cli.Advise(object.Errorf(object.KindTimeout, "the check has not ended in time"),
-			"Run the command again with --attach and a longer --timeout. The check goes on meanwhile, unless the node runs 0.4.0.")
+			"Run the command again with --attach and a longer --timeout. The check goes on meanwhile.")
 	case object.IsKind(err, object.KindBusy) && o.Headers:
 		err = cli.Advise(err, "Wait for that check with --attach, or end it with --cancel. Then try again.")
 	case object.IsKind(err, object.KindConflict) && s.Error != "":
 		err = cli.Advise(err, "Run the command again for a new check, or with --last for the previous report.")
-	case object.IsKind(err, object.KindBusy):
-		err = cli.Advise(err, "Wait until the other check is done, then try again.")
 	}
 	return s, err
 }
@@ -173,18 +167,6 @@ func (a *app) checkProgress() func(api.CheckStatus, bool) {
 			shown = line
 		}
 	}
-}
-
-// checkInOneRequest is the check of a node before 0.5.0, which ends it after 30 minutes. It asks each
-// endpoint at most once: a check that takes too long would not be shorter the second time.
-func (a *app) checkInOneRequest(ctx context.Context) (*api.CheckResult, error) {
-	client, err := a.client(api.ClientOptions{Retries: cmp.Or(len(a.endpoints)-1, -1), AnswerTimeout: 31 * time.Minute})
-	if err != nil {
-		return nil, err
-	}
-	defer client.Close()
-	r, err := client.Check(ctx)
-	return &r, err
 }
 
 // printCheck is the report as people read it. It omits a zero time.

@@ -18,14 +18,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// newNodeThatChecksAlone plays 0.4.0, which has only GET /cluster/check.
-func newNodeThatChecksAlone(result *api.CheckResult) *httptest.Server {
-	return newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/cluster/check" {
-			refuse(w, http.StatusNotFound, object.KindNotSupported)
-			return
-		}
-		_ = json.NewEncoder(w).Encode(result)
+// newNodeWithCheckResult starts a server whose checks end at once.
+func newNodeWithCheckResult(result *api.CheckResult) *httptest.Server {
+	return newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(api.CheckStatus{ID: "1", Result: result})
 	}))
 }
 
@@ -69,7 +65,7 @@ func TestCheckReport(t *testing.T) {
 		{Kind: api.FindingMissing, Meaning: "gone", Advice: "bring it back", Problems: []string{"chunk 1"}},
 		{Kind: api.FindingStray, Meaning: "too many", Advice: "wait", Problems: []string{"chunk 2", "chunk 3"}, Truncated: true},
 	}}
-	srv := newNodeThatChecksAlone(&result)
+	srv := newNodeWithCheckResult(&result)
 	defer srv.Close()
 	check := func(args ...string) (int, string) {
 		var out, errs bytes.Buffer
@@ -162,7 +158,7 @@ func TestCheckWithHeadersAcceptsNoReportOfNames(t *testing.T) {
 	wantRun(t, srv.URL, "cluster check --headers", exitOK, "headers +all read, on the nodes that responded")
 	wantRun(t, srv.URL, "cluster check --headers --last", exitFailure, "bucketdb: the last check did not read all headers")
 
-	old := newNodeThatChecksAlone(&api.CheckResult{OK: true})
+	old := newNodeWithCheckResult(&api.CheckResult{OK: true})
 	defer old.Close()
 	wantRun(t, old.URL, "cluster check --headers", exitFailure, ".* needs a node of version 0.5.0 .*")
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
-	"github.com/skshohagmiah/bucketdb/internal/health"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -181,7 +180,7 @@ func (a *app) printStatus(s api.Cluster) error {
 	}
 	fmt.Fprintf(w, "used\t%s\n", storedText(s.Nodes...))
 	fmt.Fprintf(w, "node\t%s\n", s.Node)
-	fmt.Fprintf(w, "version\t%s\n", connectedRelease(s))
+	fmt.Fprintf(w, "version\t%s\n", s.Version)
 	fmt.Fprintf(w, "started\t%s\n", s.Started.Local().Format(time.DateTime))
 	fmt.Fprintf(w, "ready\t%t\n", s.Ready)
 	fmt.Fprintf(w, "disk\t%s free of %s\n", cli.Bytes(s.Usage.FreeBytes), cli.Bytes(s.Usage.TotalBytes))
@@ -199,8 +198,6 @@ func (a *app) printStatus(s api.Cluster) error {
 func toleranceText(t api.Tolerance) string {
 	reads, writes := plural(t.Failures, "node failure")+" for reading", plural(t.WriteFailures, "node failure")+" for writing"
 	switch {
-	case t.WriteLimit == "": // an older release
-		return reads
 	case t.WriteFailures < t.Failures:
 		return fmt.Sprintf("%s, %d for reading; writing is limited by %s; reading by %s", writes, t.Failures, t.WriteLimit, t.ReadLimit)
 	case t.WriteLimit != t.ReadLimit:
@@ -214,7 +211,7 @@ func zoneToleranceText(s api.Cluster) string {
 	members := slices.DeleteFunc(slices.Clone(s.Nodes), func(n api.ClusterNode) bool { return n.State == "removed" })
 	t := s.Tolerance
 	switch {
-	case t == nil || t.Zones == 0 || len(members) < 2: // older releases count no zones
+	case t == nil || t.Zones == 0 || len(members) < 2:
 		return ""
 	case t.Zones == 1 && members[0].Zone == "":
 		return "an unknown number of zone failures: 'bucketdb cluster zone' names the machine or rack of each node"
@@ -299,11 +296,7 @@ func stateText(n api.ClusterNode) string {
 
 // healthText is "good", or lists the problems.
 func healthText(s api.Cluster) string {
-	h := s.Health
-	if h.State == "" { // an older release
-		h = health.Of(s)
-	}
-	return cmp.Or(strings.Join(h.Problems, ", "), h.State)
+	return cmp.Or(strings.Join(s.Health.Problems, ", "), s.Health.State)
 }
 
 func leftText(p api.Progress) string {
@@ -382,7 +375,7 @@ func (a *app) nodesCommand() *cobra.Command {
 				free = cli.Bytes(n.Usage.FreeBytes)
 			}
 			if n.State != "removed" {
-				version = orDash(cli.Quote(releaseOf(n)))
+				version = orDash(cli.Quote(n.Version))
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\n", n.ID, stateText(n), orDash(n.API), orDash(n.Peer), orDash(cli.Quote(n.Zone)), n.Weight,
 				plannedText(n.Replicas, n.PlannedReplicas), n.Leads, plannedText(n.Groups, n.PlannedGroups), free, version, storedText(n))

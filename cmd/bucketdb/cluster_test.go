@@ -77,7 +77,7 @@ func TestSurvivesCountsZones(t *testing.T) {
 		want      string
 	}{
 		{[]string{"a"}, api.Tolerance{Zones: 1}, ""},
-		{[]string{"a", "b", "c"}, api.Tolerance{}, ""}, // an older release
+		{[]string{"a", "b", "c"}, api.Tolerance{}, ""},
 		{[]string{"a", "a", "a"}, api.Tolerance{Zones: 1}, `0 zone failures: all nodes are in zone "a"`},
 		{[]string{"", "", ""}, api.Tolerance{Zones: 1}, "an unknown number of zone failures: 'bucketdb cluster zone' names the machine or rack of each node"},
 		{[]string{"a", "b", "c"}, api.Tolerance{Zones: 3, ZoneFailures: 1, ZoneWriteFailures: 1, ZoneLimit: "x"}, "1 zone failure for reading, 1 for writing; limited by x"},

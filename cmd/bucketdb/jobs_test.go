@@ -36,7 +36,6 @@ func TestJobsAreShownPausedAndRun(t *testing.T) {
 	})
 	wantRun(t, at, "cluster jobs run orphans", exitFailure, ".*node n1: .*hold is on.*")
 	wantRun(t, at, "cluster jobs orphans", exitOK, "orphans is blocked, because .*hold.*")
-	wantRun(t, oldNode(t), "cluster jobs", exitFailure, ".*0.4.0.*")
 }
 
 func TestRunOfAJobFailsOnNodesThatFailRestartOrFallSilent(t *testing.T) {

@@ -46,7 +46,7 @@ Here FILE is that file: ~/.config/bucketdb/client.credentials after 'bucketdb co
 	}, 0, func(ctx context.Context, client *api.Client, args []string) error {
 		own, err := client.OwnKeys(ctx)
 		switch {
-		case err != nil && (len(args) == 0 || !object.IsKind(err, object.KindNotSupported)): // an older node lets only administrators rotate
+		case err != nil:
 			return err
 		case len(args) == 0:
 			return a.rotateOwnKey(ctx, client, own, own.Current)

@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const limitsHelp = `Limits that you do not name stay. Each also takes "unlimited", and "inherit", which removes it. A
@@ -67,23 +66,12 @@ func setLimits(ctx context.Context, client *api.Client, change api.LimitsChange)
 	if change.Set == (api.Limits{}) && len(change.Inherit) == 0 {
 		return cli.Usagef("name a limit to change, such as --buckets 5; 'bucketdb user limits' shows them")
 	}
-	return adviseOnRelease(adviseOnProvider(client.SetLimits(ctx, change)))
-}
-
-// adviseOnRelease explains the error of a node that lacks a route.
-func adviseOnRelease(err error) error {
-	if object.IsKind(err, object.KindNotSupported) {
-		return cli.Advise(err, "This command needs nodes of release 0.4.0 or later.")
-	}
-	return err
+	return adviseOnProvider(client.SetLimits(ctx, change))
 }
 
 func (a *app) userLimitsCommand() *cobra.Command {
 	return shown(a, &cobra.Command{Use: "limits", Short: "Show your limits, and to an administrator all that are set"},
-		func(client *api.Client, ctx context.Context) (api.LimitsList, error) {
-			list, err := client.Limits(ctx)
-			return list, adviseOnRelease(err)
-		}, func(list api.LimitsList) error {
+		(*api.Client).Limits, func(list api.LimitsList) error {
 			w := columns(a.io.out)
 			fmt.Fprintf(w, "FOR\tLIMITS\nyou\t%s\n", limitsText(list.Effective))
 			for _, s := range list.Stored {

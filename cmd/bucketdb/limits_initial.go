@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // initialLimits is the flag --initial-limits: NAME=VALUE items, named as the flags of "user limit".
@@ -57,7 +55,7 @@ func (l *initialLimits) String() string { return l.text }
 func (l *initialLimits) Type() string { return "LIMITS" }
 
 // ensure makes them the cluster's default, unless it has one.
-func (l *initialLimits) ensure(ctx context.Context, node *replication.Node, logger *slog.Logger) error {
+func (l *initialLimits) ensure(ctx context.Context, node *replication.Node) error {
 	if len(l.limits) == 0 {
 		return nil
 	}
@@ -65,10 +63,6 @@ func (l *initialLimits) ensure(ctx context.Context, node *replication.Node, logg
 		users, err := node.UsersNow(ctx)
 		if err == nil && len(users.Limits[control.AllUsers].Limits) == 0 {
 			err = node.SetLimits(ctx, control.SetLimits{User: control.AllUsers, Set: l.limits})
-		}
-		if object.IsKind(err, object.KindVersion) {
-			logger.Warn("--initial-limits is ignored until a start after the upgrade is finished")
-			return nil
 		}
 		if !isTransient(err) || wait.Sleep(ctx, time.Second) != nil {
 			return err

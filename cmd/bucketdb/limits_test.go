@@ -2,13 +2,11 @@ package main
 
 import (
 	"cmp"
-	"log/slog"
 	"maps"
 	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -35,16 +33,10 @@ func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
 	s.ok("user", "limit", "ana", "--rotate-keys", "no")
 	says(" bandwidth=5M\n", "user", "list")
 	says("have no access keys", "user", "limit", "corp:ana", "--rotate-keys", "yes")
-	if code, _, errs := command(t, testnode.UpgradedFrom(t, formats.Revisions.Protocol()).Addr, "user", "limit", "*", "--rotate-keys", "yes"); code == 0 || !strings.Contains(errs, "upgrade finish") {
-		t.Errorf("--rotate-keys during an upgrade exits with %d: %s", code, errs)
-	}
 	says("name a limit", "user", "limit", "ana")
 	says("give a whole number", "user", "limit", "ana", "--buckets", "-1")
 	says("give yes, no or inherit", "user", "limit", "ana", "--public", "maybe")
 	says("there is no provider", "provider", "limit", "corp", "groups=staff", "--buckets", "1")
-	if code, _, errs := command(t, testnode.UpgradedFrom(t, formats.AutomaticProtocol).Addr, "user", "limit", "*", "--buckets", "1"); code == 0 || !strings.Contains(errs, "upgrade finish") {
-		t.Errorf("during an upgrade it exits with %d: %s", code, errs)
-	}
 }
 
 func TestQuotaKeepsTheLimitsThatAreNotGiven(t *testing.T) {
@@ -76,7 +68,7 @@ func TestInitialLimitsDoNotReplaceTheDefault(t *testing.T) {
 	var flag initialLimits
 	for _, text := range []string{"buckets=2,quota=1K, public=no,requests=unlimited,rotate-keys=yes", "buckets=9"} {
 		n.Check(flag.Set(text))
-		n.Check(flag.ensure(t.Context(), node, slog.New(slog.DiscardHandler)))
+		n.Check(flag.ensure(t.Context(), node))
 	}
 	want := control.Limits{control.LimitBuckets: 2, control.LimitQuotaBytes: 1024, control.LimitPublic: 0, control.LimitRotateKeys: control.Unlimited}
 	if got := node.CachedUsers().Limits[control.AllUsers].Limits; !maps.Equal(got, want) {

@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The node refuses offline access, and gives links of 100 s without saying so, as one of 0.3.0 does.
+// The node refuses offline access, and gives links of 100 s.
 func TestLoginWithoutOfflineAccessAndWhatItShortens(t *testing.T) {
 	t.Parallel()
 	end := time.Now().Add(time.Hour)
@@ -32,7 +32,7 @@ func TestLoginWithoutOfflineAccessAndWhatItShortens(t *testing.T) {
 		case in.Device == "online":
 			_ = out.Encode(api.Session{User: "corp:ana", Token: api.SessionTokenPrefix + "t", SecretKey: "s", Expires: end, ExpiresIn: 3600})
 		default:
-			_ = out.Encode(api.Share{Path: "/objects/box/f?X-Amz-Expires=100", Expires: end})
+			_ = out.Encode(api.Share{Path: "/objects/box/f?X-Amz-Expires=100", Expires: end, Shortened: r.URL.Query().Get("share") != "100"})
 		}
 	}))
 	defer s.Close()

@@ -124,7 +124,7 @@ source was as the target shows it.`,
 	return shown(a, c, func(client *api.Client, ctx context.Context) (mirrorStatus, error) {
 		if c.Flags().NArg() == 0 || c.Flags().Arg(0) == api.AllBuckets {
 			site, err := client.Site(ctx)
-			if err != nil && !object.IsKind(err, object.KindNotSupported) {
+			if err != nil {
 				return mirrorStatus{}, err
 			}
 			list, err := client.Mirrors(ctx)

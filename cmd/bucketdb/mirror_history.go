@@ -75,7 +75,7 @@ func historyText(m api.Mirror) string {
 	case m.Snapshot == "":
 		return ""
 	case m.History:
-		return "NOT CARRIED YET: the next point has it, unless the target still has to finish its upgrade to 0.5.0"
+		return "NOT CARRIED YET: the next point has it"
 	case m.Remote == "":
 		return "NOT CARRIED: 'bucketdb mirror status' at the source says what that needs"
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -161,14 +160,10 @@ The exit code is 0 when that is done (with --no-wait: when the change is recorde
 // to be expected.
 func (a *app) confirmDemotion(ctx context.Context, client *api.Client, bucket string, yes bool) (bool, error) {
 	d, err := client.PreviewMirrorDemotion(ctx, bucket)
-	older := object.IsKind(err, object.KindNotSupported)
-	if err != nil && !older {
+	if err != nil {
 		return false, err
 	}
 	m, err := client.Mirror(ctx, bucket)
-	if older {
-		d = guessDemotion(m)
-	}
 	if err != nil || !d.Unsent {
 		return m.State == api.MirrorReceiving, err // an earlier demotion has done what this one reports
 	}
@@ -188,17 +183,6 @@ func (a *app) confirmDemotion(ctx context.Context, client *api.Client, bucket st
 		return true, nil
 	}
 	return true, a.confirm(ctx, "Demote it?")
-}
-
-// guessDemotion stands in for the preview that a cluster of 0.3.0 lacks.
-func guessDemotion(m api.Mirror) (d api.MirrorDemotion) {
-	switch failing := m.State == api.MirrorSending && m.Failing; {
-	case m.State == api.MirrorPromoted, failing && strings.Contains(m.LastError, "has been promoted"):
-		d.RollsBack, d.Unsent = true, true
-	case failing:
-		d.TargetError, d.Unsent = m.LastError, true
-	}
-	return d
 }
 
 func (a *app) mirrorRmCommand() *cobra.Command {

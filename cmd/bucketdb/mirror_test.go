@@ -147,21 +147,6 @@ func TestPausedMirrorFailsVerify(t *testing.T) {
 	s.ok("mirror", "verify", "box")
 }
 
-func TestDemoteWarnsWithoutThePreviewOfTheCluster(t *testing.T) {
-	s := mirrored(t, "1h")
-	s.ok("mirror", "promote", "copy")
-	s.Put("copy", "drill")
-	older := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		if strings.HasSuffix(r.URL.Path, "/demotion") {
-			r.URL.Path, r.Header = "/no/such/route", http.Header{}
-		}
-		node.ServeHTTP(w, r)
-	})
-	if code, _, errs := older.run("mirror", "demote", "copy"); code != exitOK || !strings.Contains(errs, "warning: this bucket was promoted") {
-		t.Errorf("demote exits with %d, and prints %q", code, errs)
-	}
-}
-
 // After a recovery, the source may lack the point that the target has.
 func TestDemotionOfAPromotedTargetClaimsNothingOfTheSource(t *testing.T) {
 	s := mirrored(t, "1h")

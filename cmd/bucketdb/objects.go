@@ -109,7 +109,7 @@ func sizeOrType(obj api.Object, human bool) string {
 	return strings.ToUpper(string(name))
 }
 
-// writtenAt is an object's Last-Modified. Older nodes and delete markers report only the mtime.
+// writtenAt is an object's Last-Modified. Delete markers have only the mtime.
 func writtenAt(obj api.Object) time.Time {
 	if obj.LastModified.IsZero() {
 		return obj.Modified

@@ -290,7 +290,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	if s.renewing != nil {
 		s.renewing.UseClock(db.Node().Now)
 	}
-	if err := s.limits.ensure(ctx, db.Node(), logger); err != nil {
+	if err := s.limits.ensure(ctx, db.Node()); err != nil {
 		return errors.Join(err, s.stop(srv, logger), db.Close())
 	}
 	endRoot, err := s.provideRoot(ctx, db.Node(), logger, served)

@@ -205,9 +205,6 @@ func checkNoSnapshots(ctx context.Context, client *api.Client, bucket string) er
 		return cli.Advise(object.Errorf(object.KindNotEmpty, "bucket %s has snapshots (%d); nothing was removed", bucket, len(list)),
 			"List them with 'bucketdb snapshot ls %s', and delete them first with 'bucketdb snapshot rm'.", bucket)
 	}
-	if object.IsKind(err, object.KindNotSupported) { // an older node
-		return nil
-	}
 	return err
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func (a *app) snapshotDiffCommand() *cobra.Command {
@@ -30,10 +29,6 @@ func (a *app) snapshotDiffCommand() *cobra.Command {
 			}
 			for o.Prefix, o.Renames = at.Key, !noRenames; ; {
 				page, err := client.CompareSnapshots(ctx, at.Bucket, args[1], optionalArg(args, 2), o)
-				if o.Renames && o.Cursor == "" && object.IsKind(err, object.KindInvalid) { // an older node lacks the parameter
-					o.Renames = false
-					continue
-				}
 				if err == nil {
 					err = a.printChanges(page)
 				}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -44,7 +45,7 @@ outlasts restarts and returns, until --undo or 'bucketdb cluster upgrade finish'
 
 Time under a hold counts towards the seven days, so the upgrade may finish right after --undo.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
-		err := a.changeUpgrade(ctx, client, func(client *api.Client, _ api.Cluster) error { return client.HoldUpgrade(ctx, !undo) })
+		err := a.atUpgradedNode(ctx, client, func(client *api.Client, _ api.Upgrade) error { return client.HoldUpgrade(ctx, !undo) })
 		switch {
 		case object.IsKind(err, object.KindConflict):
 			return "", cli.Advise(err, "An upgrade can be held only before it is finished; 'bucketdb cluster upgrade' shows its state.")
@@ -78,14 +79,14 @@ safe to repeat.
 
 The exit code is 0 when the cluster uses the new formats, and 1 otherwise.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
-		err := a.changeUpgrade(ctx, client, func(client *api.Client, s api.Cluster) error {
-			if !yes && (s.Upgrade == nil || s.Upgrade.ReturnTo != "") {
+		err := a.atUpgradedNode(ctx, client, func(client *api.Client, u api.Upgrade) error {
+			if !yes && u.ReturnTo != "" {
 				if err := a.confirm(ctx, "After this, no node can return to the previous release. Finish the upgrade?"); err != nil {
 					return err
 				}
 			}
-			if away := unreachable(s.Nodes); len(away) > 0 && openUpgrade(s) != nil {
-				fmt.Fprintf(a.io.err, "Waiting for a response from %s.\n", cli.OneLine(strings.Join(away, ", ")))
+			if away := upgradeNodes(u, isSilent); len(away) > 0 && u.State != api.UpgradeFinished {
+				fmt.Fprintf(a.io.err, "Waiting for a response from %s.\n", strings.Join(away, ", "))
 			}
 			return adviseOnFinish(client.FinishUpgrade(ctx))
 		})
@@ -103,4 +104,69 @@ func adviseOnFinish(err error) error {
 		return cli.Advise(err, "Every node must respond: start or remove one that is down. 'bucketdb cluster upgrade' shows whether the finish has begun.")
 	}
 	return err
+}
+
+// isOutdated reports whether u comes from a node that lacks the cluster's newest release. Such a node knows
+// only of the upgrade to its own: it reports that one as finished, and a finish as successful.
+func isOutdated(u api.Upgrade) bool {
+	return len(oldNodes(u)) > 0 && !slices.ContainsFunc(u.Nodes, func(n api.UpgradeNode) bool {
+		return n.Protocol == newestNode(u).Protocol && n.Release == u.Release
+	})
+}
+
+// asMixed returns what an outdated node's report says of the current upgrade. The running times and a hold
+// are unknown. So is whether upgraded nodes can return, since a finish may have begun on them.
+func asMixed(outdated api.Upgrade) api.Upgrade {
+	u := api.Upgrade{State: api.UpgradeMixed, Release: outdated.Release, Protocol: outdated.Protocol}
+	for _, n := range outdated.Nodes {
+		n.Ran, n.Held, n.CanReturn = 0, false, n.Protocol < newestNode(outdated).Protocol
+		u.Nodes = append(u.Nodes, n)
+	}
+	return u
+}
+
+// fetchUpgrade returns the state of the current upgrade, also if every endpoint is outdated.
+func (a *app) fetchUpgrade(client *api.Client, ctx context.Context) (api.Upgrade, error) {
+	u, err := client.Upgrade(ctx)
+	if err != nil || !isOutdated(u) {
+		return u, err
+	}
+	u = asMixed(u)
+	if !slices.ContainsFunc(u.Nodes, func(n api.UpgradeNode) bool { return n.Reachable && !n.CanReturn }) {
+		return u, nil // no silent endpoint is worth the wait
+	}
+	err = a.atUpgradedNode(ctx, client, func(_ *api.Client, current api.Upgrade) error {
+		u = current
+		return nil
+	})
+	if object.IsKind(err, object.KindNotSupported) {
+		err = nil
+	}
+	return u, err
+}
+
+// atUpgradedNode calls do with a client that reaches no outdated node, and the state of the upgrade. It
+// fails with KindNotSupported if no endpoint is an upgraded node.
+func (a *app) atUpgradedNode(ctx context.Context, client *api.Client, do func(*api.Client, api.Upgrade) error) error {
+	u, err := client.Upgrade(ctx)
+	if err != nil {
+		return err
+	}
+	if len(oldNodes(u)) == 0 {
+		return do(client, u)
+	}
+	for _, endpoint := range a.endpoints {
+		one, err := a.clientAt(endpoint, 0)
+		if err != nil {
+			return err
+		}
+		defer one.Close()
+		if u, err := one.Upgrade(ctx); err == nil && !isOutdated(u) {
+			return do(one, u)
+		} else if ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	return cli.Advise(object.Errorf(object.KindNotSupported, "this needs an upgraded node, and no endpoint responds as one"),
+		"Node %s is upgraded: give its address with --endpoint.", newestNode(u).ID)
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -47,14 +46,11 @@ func (a *app) printUpgrade(u api.Upgrade) error {
 
 // openUpgrade returns the upgrade that a status has a line for, or nil.
 func openUpgrade(s api.Cluster) *api.Upgrade {
-	if knowsUpgrade(s) {
-		if s.Upgrade.State == api.UpgradeFinished {
-			return nil
-		}
-		return s.Upgrade
-	}
-	if u := inferUpgrade(s); len(upgradedMembers(s)) > 0 && len(oldNodes(u)) > 0 {
-		return &u
+	switch u := s.Upgrade; {
+	case u != nil && isOutdated(*u):
+		return new(asMixed(*u))
+	case u != nil && u.State != api.UpgradeFinished:
+		return u
 	}
 	return nil
 }
@@ -94,8 +90,6 @@ func wayBackText(u api.Upgrade) string {
 		return "unknown: only an upgraded node can tell, so give one with --endpoint"
 	case u.ReturnTo == "":
 		return "closed: an older version refuses this cluster's data"
-	case len(oldNodes(u)) == len(u.Nodes):
-		return "open: an upgraded node will be able to return to " + cli.Quote(u.ReturnTo)
 	}
 	return "open: every node can return to " + cli.Quote(u.ReturnTo)
 }
@@ -134,13 +128,14 @@ func nextStepText(u api.Upgrade) string {
 	return "wait, or run 'bucketdb cluster upgrade finish'; 'bucketdb cluster upgrade hold' keeps the way back open"
 }
 
-// oldNodes returns the IDs of the members that lack the cluster's newest release, or know no upgrades.
+// newestNode returns a member with the cluster's newest release. There must be members.
+func newestNode(u api.Upgrade) api.UpgradeNode {
+	return slices.MaxFunc(u.Nodes, func(a, b api.UpgradeNode) int { return cmp.Compare(a.Protocol, b.Protocol) })
+}
+
+// oldNodes returns the IDs of the members that lack the cluster's newest release.
 func oldNodes(u api.Upgrade) []string {
-	newest := formats.Revisions.Protocol()
-	for _, n := range u.Nodes {
-		newest = max(newest, n.Protocol)
-	}
-	return upgradeNodes(u, func(n api.UpgradeNode) bool { return n.Protocol < newest })
+	return upgradeNodes(u, func(n api.UpgradeNode) bool { return n.Protocol < newestNode(u).Protocol })
 }
 
 func isSilent(n api.UpgradeNode) bool  { return !n.Reachable }

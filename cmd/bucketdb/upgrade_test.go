@@ -24,21 +24,6 @@ func wantRun(t *testing.T, endpoints, command string, code int, patterns ...stri
 	return out
 }
 
-// oldNode responds as a node of 0.3.0 with the given peers does, and returns its URL.
-func oldNode(t *testing.T, peers ...api.ClusterNode) string {
-	self := api.ClusterNode{ID: "n1", State: "up", Reachable: true, MaxProtocol: 22, Version: "(devel)"}
-	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/cluster" {
-			w.Header().Set(api.HeaderError, object.KindNotSupported.String())
-			w.WriteHeader(http.StatusNotFound)
-			return
-		}
-		_ = json.NewEncoder(w).Encode(api.Cluster{Node: "n1", Version: self.Version, Nodes: append([]api.ClusterNode{self}, peers...)})
-	}))
-	t.Cleanup(srv.Close)
-	return srv.URL
-}
-
 func TestUpgradeIsShownHeldAndFinished(t *testing.T) {
 	t.Parallel()
 	at := testnode.Upgraded(t).Addr
@@ -62,44 +47,19 @@ func TestUpgradeIsShownHeldAndFinished(t *testing.T) {
 	}
 }
 
-func TestUpgradeCommandsWithOnlyOldNodes(t *testing.T) {
-	t.Parallel()
-	at := oldNode(t, api.ClusterNode{ID: "n2", State: "up", MaxProtocol: 22, Error: "refused"}, api.ClusterNode{ID: "n3", State: "removed"})
-	out := wantRun(t, at, "cluster upgrade", exitOK, `state +mixed: every node runs 0\.3\.0`, `n1 +0\.3\.0 +22 .*`, `n2 +0\.3\.0 +22 .*`, "n2: refused")
-	if strings.Contains(out, "n3") {
-		t.Errorf("a removed node is listed:\n%s", out)
-	}
-	for _, command := range []string{"hold", "hold --undo", "finish"} {
-		wantRun(t, at, "cluster upgrade "+command, exitFailure, "bucketdb: no node has version .*")
-	}
-	if out := wantRun(t, at, "cluster status", exitOK); strings.Contains(out, "upgrade") {
-		t.Errorf("the status of a cluster without an upgrade:\n%s", out)
-	}
-}
-
-func TestUpgradeCommandsFindTheUpgradedNode(t *testing.T) {
-	t.Parallel()
-	upgraded := testnode.Upgraded(t).Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		r.Header.Del(api.HeaderCluster) // the fake node's cluster has another id
-		w.Header().Set(api.HeaderCluster, "test")
-		node.ServeHTTP(w, r)
-	}).Addr
-	old := oldNode(t, api.ClusterNode{ID: "n2", State: "up", Reachable: true, MaxProtocol: formats.Protocol, Version: formats.Release, API: upgraded})
-	wantRun(t, old, "cluster status", exitOK, `upgrade +mixed: 0\.3\.0 on 1 node, .* on 1 node`)
-	wantRun(t, old, "cluster upgrade", exitOK, "state +mixed: .*", "way back +unknown: .*", "n2 .* unknown", "next +upgrade one node at a time: n1")
-	wantRun(t, old, "cluster upgrade hold", exitFailure, ".*Node n2 is upgraded: give its address \\("+upgraded+"\\).*")
-	wantRun(t, old+","+upgraded, "cluster upgrade hold", exitOK)
-	wantRun(t, old+","+upgraded, "cluster upgrade", exitOK, "state +held: .*")
-}
-
 // A node of the previous release has finished its own upgrade, and agrees to everything.
 func TestUpgradeCommandsPassOverThePreviousRelease(t *testing.T) {
 	t.Parallel()
 	upgraded := testnode.Upgraded(t).Addr
-	old := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(api.Cluster{Node: "n2", Upgrade: &api.Upgrade{State: api.UpgradeFinished}, Nodes: []api.ClusterNode{
-			{ID: "n1", State: "up", Reachable: true, MaxProtocol: formats.Protocol, Version: formats.Release, API: upgraded},
-			{ID: "n2", State: "up", Reachable: true, MaxProtocol: formats.PreviousProtocol, Version: formats.PreviousRelease}}})
+	finished := api.Upgrade{State: api.UpgradeFinished, Release: formats.PreviousRelease, Nodes: []api.UpgradeNode{
+		{ID: "n1", Reachable: true, Protocol: formats.Protocol, Release: formats.Release},
+		{ID: "n2", Reachable: true, Protocol: formats.PreviousProtocol, Release: formats.PreviousRelease}}}
+	old := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/cluster" {
+			_ = json.NewEncoder(w).Encode(api.Cluster{Node: "n2", Upgrade: &finished})
+		} else {
+			_ = json.NewEncoder(w).Encode(finished)
+		}
 	}))
 	defer old.Close()
 	wantRun(t, old.URL, "cluster status", exitOK, "upgrade +mixed: .*")
@@ -109,6 +69,19 @@ func TestUpgradeCommandsPassOverThePreviousRelease(t *testing.T) {
 	}
 	wantRun(t, old.URL+","+upgraded, "cluster upgrade hold", exitOK)
 	wantRun(t, old.URL+","+upgraded, "cluster upgrade", exitOK, "state +held: .*")
+}
+
+func TestCommandsNameTheReleaseThatANodeLacks(t *testing.T) {
+	t.Parallel()
+	old := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(api.HeaderError, object.KindNotSupported.String())
+		w.WriteHeader(http.StatusNotFound)
+		_ = json.NewEncoder(w).Encode(api.Problem{Message: "there is nothing at " + r.URL.Path})
+	}))
+	defer old.Close()
+	for _, command := range []string{"cluster upgrade", "cluster upgrade finish", "cluster jobs", "cluster check", "mirror status", "user limits"} {
+		wantRun(t, old.URL, command, exitFailure, ".*needs nodes of release "+formats.PreviousRelease+" or later", ".*upgrade the nodes.*")
+	}
 }
 
 func TestUpgradeTextsNameWhatItWaitsFor(t *testing.T) {
@@ -137,12 +110,12 @@ func TestUpgradeTextsNameWhatItWaitsFor(t *testing.T) {
 func TestCheckReportsTheReplicas(t *testing.T) {
 	t.Parallel()
 	at := func(r api.CheckResult) string {
-		srv := newNodeThatChecksAlone(&r)
+		srv := newNodeWithCheckResult(&r)
 		t.Cleanup(srv.Close)
 		return srv.URL
 	}
-	wantRun(t, at(api.CheckResult{Node: "n1", OK: true, Replicas: 8, Uncompared: []string{"n3 runs 0.3.0"}}), "cluster check", exitOK,
-		"replicas +8 compared by hash", "not compared +n3 runs 0.3.0")
+	wantRun(t, at(api.CheckResult{Node: "n1", OK: true, Replicas: 8, Uncompared: []string{"n3 is behind"}}), "cluster check", exitOK,
+		"replicas +8 compared by hash", "not compared +n3 is behind")
 	differs := api.Finding{Kind: api.FindingReplicas, Problems: []string{"partition 2 differs on n2"}}
 	wantRun(t, at(api.CheckResult{Node: "n1", Replicas: 12, Findings: []api.Finding{differs}}), "cluster check", exitFailure,
 		" +partition 2 differs on n2", "bucketdb: the cluster's replicas differ: 1 problem")
@@ -152,7 +125,7 @@ func TestCheckPassesOverANodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	down := newFakeNode(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer down.Close()
-	up := newNodeThatChecksAlone(&api.CheckResult{Node: "n2", OK: true})
+	up := newNodeWithCheckResult(&api.CheckResult{Node: "n2", OK: true})
 	defer up.Close()
 	wantRun(t, down.URL+","+up.URL, "cluster check", exitOK, "node +n2")
 }

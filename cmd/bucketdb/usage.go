@@ -43,7 +43,7 @@ could take for a formula, a number or a date begins with an apostrophe there.`,
 		}
 		switch {
 		case err != nil:
-			return adviseOnRelease(err)
+			return err
 		case a.asJSON:
 			return a.printJSON(r)
 		case asCSV:

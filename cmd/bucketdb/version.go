@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
-	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 func (a *app) versionCommand() *cobra.Command {
@@ -31,26 +30,6 @@ func (a *app) versionCommand() *cobra.Command {
 			return err
 		},
 	}
-}
-
-// releaseOf returns a node's version number. Nodes up to 0.3.0 report the version of their Go
-// module instead, and none for a node that does not respond.
-func releaseOf(n api.ClusterNode) string {
-	if n.MaxProtocol > 0 && (!formats.Revisions.In(n.MaxProtocol) || n.Version == "") {
-		return formats.ReleaseOf(n.MaxProtocol)
-	}
-	return n.Version
-}
-
-// connectedRelease returns the version number of the node that sent s.
-func connectedRelease(s api.Cluster) string {
-	for _, n := range s.Nodes {
-		if n.ID == s.Node {
-			n.Version = s.Version
-			return releaseOf(n)
-		}
-	}
-	return s.Version
 }
 
 // stamped is a setting of the build; "" when the binary has none of that name.

@@ -39,25 +39,11 @@ func TestVersionNamesTheRelease(t *testing.T) {
 	wantLines(t, out, "bucketdb "+formats.Release, "commit +.+", fmt.Sprintf("revision %d .*", formats.Revision))
 }
 
-// A node of 0.3.0 passes on what its peers report, and has no version for a silent one.
-func TestOldNodesAreShownByVersionNumber(t *testing.T) {
+func TestCommandsSendTheirRelease(t *testing.T) {
 	t.Parallel()
 	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if agent := r.UserAgent(); agent != "bucketdb/"+formats.Release {
-			t.Errorf("the user agent is %q", agent)
-		}
-		_ = json.NewEncoder(w).Encode(api.Cluster{Node: "n1", Version: "(devel)", Nodes: []api.ClusterNode{
-			{ID: "n1", State: "up", Reachable: true, MaxProtocol: 22, Version: "(devel)"},
-			{ID: "n2", State: "up", Reachable: true, MaxProtocol: 12, Version: "v0.0.0-20260101000000-0123456789ab"},
-			{ID: "n3", State: "up", MaxProtocol: 22},
-			{ID: "n4", State: "up", Reachable: true, MaxProtocol: 23, Version: "0.4.1"},
-			{ID: "n5", State: "up", MaxProtocol: 23},
-			{ID: "n6", State: "removed", MaxProtocol: 22},
-		}})
+		_ = json.NewEncoder(w).Encode(api.Cluster{Version: r.UserAgent()})
 	}))
 	defer srv.Close()
-	_, out := runAt(t, srv.URL, "cluster nodes")
-	wantLines(t, out, `n1 .* 0\.3\.0 +-`, `n2 .* 0\.2\.0 +-`, `n3 .* 0\.3\.0 +-`, `n4 .* 0\.4\.1 +-`, `n5 .* 0\.4\.0 +-`, `n6 .* - +- +-`)
-	_, out = runAt(t, srv.URL, "cluster status")
-	wantLines(t, out, `version +0\.3\.0`)
+	wantRun(t, srv.URL, "cluster status", exitOK, "version +bucketdb/"+formats.Release)
 }

@@ -38,10 +38,7 @@ type exercise struct {
 	t     testing.TB
 	rng   *rand.Rand
 	began time.Time
-	// mayBeTold lets EIO end the run. file is the descriptor that must get it after a loss.
-	mayBeTold bool
-	file      *os.File
-	last      []string // the latest operations, which a failure lists
+	last  []string // the latest operations, which a failure lists
 }
 
 // kept is how many operations a failure tells.
@@ -80,9 +77,6 @@ func (x *exercise) note(format string, args ...any) {
 // differ ends the run.
 func (x *exercise) differ(got, want any) {
 	x.t.Helper()
-	if x.mayBeTold && (strings.Contains(fmt.Sprint(got), unix.EIO.Error()) || errors.Is(x.file.Sync(), unix.EIO)) {
-		panic(unix.EIO) // for FileUntilTold
-	}
 	x.t.Fatalf("seed %d: got %v, want %v, after\n  %s", x.Seed, got, want, strings.Join(x.last, "\n  "))
 }
 

@@ -7,7 +7,6 @@ import (
 	"hash/fnv"
 	"io"
 	"os"
-	"runtime/debug"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -166,30 +165,8 @@ const life = 1000
 
 // File exercises the content of one file, and then of the next. It is opened anew now and
 // then, and whenever another mount takes its turn.
-func (e Exercise) File(t testing.TB) { e.start(t).exerciseFile() }
-
-// FileUntilTold is File on a mount that crashes. It returns EIO at the first difference, if the call or an
-// fsync of the open file gets that error. Any other difference fails the test.
-//
-// Deprecated: A crash of a mount's worker causes no error, so use File.
-func (e Exercise) FileUntilTold(t testing.TB) (err error) {
+func (e Exercise) File(t testing.TB) {
 	x := e.start(t)
-	x.mayBeTold = true
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		cause := recover()
-		if _, isSIGBUS := cause.(interface{ Addr() uintptr }); isSIGBUS || cause == unix.EIO {
-			err = unix.EIO
-		} else if cause != nil {
-			panic(cause)
-		}
-	}()
-	x.exerciseFile()
-	return nil
-}
-
-func (x *exercise) exerciseFile() {
-	e := x.Exercise
 	ops, noise := fileOps(e.NoZeroRange), testrand.Bytes(e.Seed, 4<<20)
 	name := "/exercised0"
 	want := x.reopen(nil, e.Control+name)
@@ -206,7 +183,6 @@ func (x *exercise) exerciseFile() {
 		if got == nil || changed || x.rng.IntN(100) == 0 {
 			x.note("open it anew in %s", dir)
 			got = x.reopen(got, dir+name)
-			x.file = got
 		}
 		op := ops[pick(x.rng, len(ops), func(i int) int { return ops[i].weight })]
 		s := x.span(noise)
@@ -246,9 +222,6 @@ func firstDifference(a, b []byte) string {
 // reopen closes a file and opens it, or another one, by its path.
 func (x *exercise) reopen(f *os.File, path string) *os.File {
 	x.t.Helper()
-	if f != nil && x.mayBeTold { // the next descriptor need not hear of a queued call's loss
-		x.same("", "", f.Sync(), nil)
-	}
 	if f != nil {
 		if err := f.Close(); err != nil {
 			x.differ(err, "a close without an error")

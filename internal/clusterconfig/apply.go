@@ -6,19 +6,18 @@ import (
 	"fmt"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // A plan is carried out in two halves. The first takes access away, and the second does the rest: what
 // neither takes nor gives, and then what gives. So an interrupted run leaves nobody more than either
 // the old or the new configuration gives.
 
-// Check has the cluster validate the changes, and makes none. A cluster before 0.5.0 cannot do that.
+// Check has the cluster validate the changes, and makes none.
 func (p *Plan) Check(ctx context.Context, client *api.Client) error {
 	if p.check == nil {
 		return nil
 	}
-	return ignoring(object.KindNotSupported, client.CheckConfiguration(ctx, *p.check))
+	return client.CheckConfiguration(ctx, *p.check)
 }
 
 // Apply makes the changes, and gives no access after one has failed. It returns nil only if all were

@@ -14,7 +14,7 @@ import (
 // minChunkSpace is the free space that a node needs for one more chunk of the default size.
 const minChunkSpace = chunk.DefaultReserve + replication.DefaultChunkSize
 
-// Of returns the health of a cluster. It also understands the status of an older release.
+// Of returns the health of a cluster.
 func Of(s api.Cluster) api.ClusterHealth {
 	severe := outages(s)
 	all := slices.Concat(severe, ofNodes(s), shortages(s))

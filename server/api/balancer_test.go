@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestClientLeavesASickNodeBehindALoadBalancer(t *testing.T) {
@@ -70,24 +69,6 @@ func TestSlowCallFinishesBehindALoadBalancer(t *testing.T) {
 		c := clientAt(t, []string{balancer.URL}, ClientOptions{LoadBalancer: true})
 		if err := c.doJSON(t.Context(), &call{op: "cluster", method: "GET", path: "/cluster", slow: true}, nil); err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-func TestCallFindsAnUpgradedNodeBehindALoadBalancer(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		for older, found := range map[int32]bool{3: true, 2 * maxRedials: false} {
-			var nodes sync.Map // by connection
-			var requests atomic.Int32
-			balancer := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if isOlder, _ := nodes.LoadOrStore(r.RemoteAddr, requests.Add(1) <= older); isOlder == true {
-					refuseAs(w, http.StatusNotFound, object.KindNotSupported)
-				}
-			}))
-			err := clientAt(t, []string{balancer.URL}, ClientOptions{LoadBalancer: true}).FenceSession(t.Context(), object.ClientID{1}, 1)
-			if found && err != nil || !found && !object.IsKind(err, object.KindNotSupported) {
-				t.Errorf("after %d connections to older nodes: %v", older, err)
-			}
 		}
 	})
 }

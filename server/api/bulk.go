@@ -31,10 +31,9 @@ type BulkResult struct {
 // DeleteListed deletes objects as Delete does, and noncurrent versions permanently, at a fraction of
 // the cost. No version becomes current. It returns the items that it has left, for any reason: they
 // may be refused, gone, replaced, or just unable to share a commit. Pass those to Delete or
-// DeleteVersion. It fails with KindNotSupported before release 0.5.0.
+// DeleteVersion.
 func (c *Client) DeleteListed(ctx context.Context, bucket string, items []Listed) (left []Listed, _ error) {
-	k, err := (&call{op: "delete", bucket: bucket, method: "POST", path: "/buckets/" + EscapeKey(bucket) + "/delete", slow: true,
-		since: "0.5.0"}).withJSON(BulkDeletion{items})
+	k, err := (&call{op: "delete", bucket: bucket, method: "POST", path: "/buckets/" + EscapeKey(bucket) + "/delete", slow: true}).withJSON(BulkDeletion{items})
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/url"
 	"time"
 
@@ -21,8 +20,7 @@ type CheckResult struct {
 	Extents  int `json:"extents"`
 	Chunks   int `json:"chunks"`
 	// AllHeaders means that the header of every copy and shard was compared with its record, on the nodes
-	// that responded. Otherwise NamesOnly counts the chunks of which only the file names were. A node
-	// of 0.4.0 sets neither: it reads the other nodes' headers, and not its own.
+	// that responded. Otherwise NamesOnly counts the chunks of which only the file names were.
 	AllHeaders bool `json:"all_headers,omitempty"`
 	NamesOnly  int  `json:"names_only,omitempty"`
 	// Open counts unfinished changes, and Garbage what is waiting to be reclaimed. Neither is a
@@ -82,21 +80,11 @@ func (r *CheckResult) Problems() (n int) {
 // Check verifies the invariants of the store. It reads all metadata and lists all chunks, but does
 // not read their content. The node responds only when it is done, so a large store needs a long ctx
 // and ClientOptions.AnswerTimeout. It first waits for a check that is running, and the check goes on
-// if ctx ends. A node of 0.4.0 fails with KindBusy instead, and stops. RunCheck has more options.
+// if ctx ends. RunCheck has more options.
 func (c *Client) Check(ctx context.Context) (r CheckResult, err error) {
-	const absent = -1
-	r.Replicas = absent
-	if err := c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/check"}, &r); err != nil {
-		return CheckResult{}, err
-	}
-	if r.Replicas == absent {
-		r.Replicas, r.Uncompared = 0, []string{fmt.Sprintf("node %s ran the check, and its version does not compare replicas", r.Node)}
-	}
-	return r, nil
+	err = c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/check"}, &r)
+	return r, err
 }
-
-// checkJobRelease is the first release in which the check is a job.
-const checkJobRelease = "0.5.0"
 
 // CheckStatus describes a check. One that has ended has a Result, or else an Error.
 type CheckStatus struct {
@@ -153,10 +141,9 @@ func (c *Client) RunCheck(ctx context.Context, o CheckOptions) (CheckStatus, err
 // with KindConflict while the job "check" is paused, and with KindBusy if o asks for all headers and the
 // running check may read fewer.
 //
-// Like AwaitCheck, CancelCheck and LastCheck, it needs the owner role. It passes over endpoints that
-// run 0.4.0 or older, and fails with KindNotSupported if all do.
+// Like AwaitCheck, CancelCheck and LastCheck, it needs the owner role.
 func (c *Client) StartCheck(ctx context.Context, o CheckOptions) (s CheckStatus, err error) {
-	k := &call{op: "check", method: "POST", path: "/cluster/checks", since: checkJobRelease, misses: map[int]int{}, slow: true}
+	k := &call{op: "check", method: "POST", path: "/cluster/checks", slow: true}
 	if o.Headers {
 		k.query = url.Values{"headers": {"true"}}
 	}
@@ -166,14 +153,14 @@ func (c *Client) StartCheck(ctx context.Context, o CheckOptions) (s CheckStatus,
 // AwaitCheck describes a check once it has ended, or after five seconds. It fails with KindNotFound if
 // the node that began the check no longer knows it, and with KindConflict while the check is paused.
 func (c *Client) AwaitCheck(ctx context.Context, id string) (s CheckStatus, err error) {
-	return s, c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/checks/" + url.PathEscape(id), since: checkJobRelease, slow: true}, &s)
+	return s, c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/checks/" + url.PathEscape(id), slow: true}, &s)
 }
 
 // CancelCheck ends the check that is running or paused, and describes it. Its clients fail with
 // KindConflict, and the last result stays. CancelCheck fails with KindNotFound if no node that responds
 // has such a check.
 func (c *Client) CancelCheck(ctx context.Context) (s CheckStatus, err error) {
-	return s, c.doJSON(ctx, &call{op: "check", method: "DELETE", path: "/cluster/checks", since: checkJobRelease, slow: true}, &s)
+	return s, c.doJSON(ctx, &call{op: "check", method: "DELETE", path: "/cluster/checks", slow: true}, &s)
 }
 
 // LastCheck returns the latest check that has a result, or fails with KindNotFound. Only the node that

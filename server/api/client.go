@@ -290,7 +290,6 @@ func (c *Client) closeIdle() {
 type call struct {
 	silences   int          // the attempts that have ended with errSilent
 	rejectedBy map[int]bool // the endpoints that have rejected it
-	cluster    string       // the one to ask, if that is not the client's
 
 	op       string
 	bucket   string
@@ -310,13 +309,6 @@ type call struct {
 	cumulative bool        // it is an append or an exchange; see RetryLimit
 	riskedAt   time.Time   // when its first attempt that may have been applied began
 	unsent     atomic.Bool // its latest attempt has had no connection
-
-	since   string // the first release that has its route, if older endpoints are to be passed over
-	older   []int  // the endpoints that lack it
-	redials int    // after the load balancer has led to an older node
-	// misses, if not nil, counts the attempts without a response by endpoint. The caller can do without
-	// the route, so an endpoint that stays away counts as older once another has proved to be.
-	misses map[int]int
 
 	// consume reads the answer as a part of the attempt, so that one that breaks
 	// off is asked again; nil: the body is the caller's.
@@ -365,7 +357,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	if !strings.HasPrefix(k.path, "/fs/") { // those paths have only numbers in them
 		req.Header.Set(HeaderPath, k.path)
 	}
-	if id := cmp.Or(k.cluster, c.nodes.expected()); id != "" {
+	if id := c.nodes.expected(); id != "" {
 		req.Header.Set(HeaderCluster, id)
 	}
 	if body := p.open(); body != nil {

@@ -11,5 +11,5 @@ import (
 // needs the owner role, and is safe to repeat.
 func (c *Client) ConfirmClock(ctx context.Context, now time.Time) error {
 	return c.doJSON(ctx, &call{op: "confirm clock", method: "POST", path: "/cluster/clock/confirm",
-		query: url.Values{"now": {now.UTC().Format(time.RFC3339)}}, since: "0.5.0"}, nil)
+		query: url.Values{"now": {now.UTC().Format(time.RFC3339)}}}, nil)
 }

@@ -19,7 +19,7 @@ type Cluster struct {
 	Usage      Usage       `json:"usage"`
 	Partitions []Partition `json:"partitions"` // those of which this node has a replica
 
-	// Time is the node's trusted time. It is absent while the node doubts the date, and before 0.5.0.
+	// Time is the node's trusted time. It is absent while the node doubts the date.
 	Time time.Time `json:"time,omitzero"`
 	// ClockWarnings describe that doubt, and the nodes whose clocks are off.
 	ClockWarnings []string `json:"clock_warnings,omitempty"`
@@ -40,7 +40,7 @@ type Cluster struct {
 	Budget *SiteBudget `json:"budget,omitempty"`
 	// Labels is set while the cluster verifies which buckets its files are in.
 	Labels *LabelProgress `json:"labels,omitempty"`
-	// Upgrade is absent from nodes before 0.4.0, and from one that has no map yet.
+	// Upgrade is absent from a node that has no map yet.
 	Upgrade *Upgrade `json:"upgrade,omitempty"`
 
 	Cluster  string        `json:"cluster"` // its ID
@@ -50,10 +50,10 @@ type Cluster struct {
 	Nodes    []ClusterNode `json:"nodes"`
 	Progress Progress      `json:"progress"`
 
-	Health    ClusterHealth `json:"health,omitzero"` // absent from older releases
+	Health    ClusterHealth `json:"health,omitzero"`
 	Outage    Outage        `json:"outage,omitzero"`
-	Tolerance *Tolerance    `json:"tolerance,omitempty"` // absent from older releases
-	Disks     []Disk        `json:"disks,omitempty"`     // of the nodes that responded
+	Tolerance *Tolerance    `json:"tolerance,omitempty"`
+	Disks     []Disk        `json:"disks,omitempty"` // of the nodes that responded
 	// DiskWarning is set for a lone node with several disks. It names the risk, and says what to do.
 	DiskWarning string `json:"disk_warning,omitempty"`
 	// QuotaEvaders counts the users and providers that can create buckets without a quota, although
@@ -75,12 +75,10 @@ type Tolerance struct {
 
 	WriteFailures int `json:"write_failures"` // while all buckets stay writable
 	// ReadLimit and WriteLimit name the partition or the scheme that limits Failures and WriteFailures.
-	// Older releases send neither of them, nor WriteFailures.
 	ReadLimit  string `json:"read_limit,omitempty"`
 	WriteLimit string `json:"write_limit,omitempty"`
 
-	// Zones counts the zones of the nodes; those that name none are one zone. Older releases send
-	// neither it nor the fields below.
+	// Zones counts the zones of the nodes; those that name none are one zone.
 	Zones int `json:"zones,omitempty"`
 	// ZoneFailures and ZoneWriteFailures are Failures and WriteFailures for whole zones.
 	ZoneFailures      int `json:"zone_failures"`
@@ -149,7 +147,7 @@ type ClusterNode struct {
 }
 
 // Stored is the disk space that a node's own files take, whereas Usage describes its whole disks.
-// It is zero if unknown: the node is still measuring after its start, or runs an older release.
+// It is zero if unknown: the node is still measuring after its start.
 type Stored struct {
 	ChunkBytes    int64 `json:"chunk_bytes"`    // its copies and shards
 	MetadataBytes int64 `json:"metadata_bytes"` // its metadata store and WAL, which hold small files too
@@ -267,7 +265,7 @@ type Settings struct {
 	// clients' load.
 	RepairRate  int64 `json:"repair_rate"`  // for repairs, and separately for moves
 	RewriteRate int64 `json:"rewrite_rate"` // for rewriting a bucket whose storage scheme has changed
-	// Scheme is the storage scheme of new buckets, such as "rs:4+2". Older releases do not send it.
+	// Scheme is the storage scheme of new buckets, such as "rs:4+2".
 	Scheme string `json:"scheme,omitempty"`
 }
 

@@ -1,8 +1,6 @@
 package api
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -17,13 +15,11 @@ import (
 // response of another is a rejection.
 //
 // A recovery gives the cluster a new ID, and its nodes name the former ones. The client then stays with the
-// new ID, so that the nodes which were given up are another cluster. Nodes of 0.4.0 name no former IDs, but
-// they still have the client's *landmark*: an inode with its number and its birth time. Those that were
-// given up have it too, so it only convinces a client that has no other endpoint.
+// new ID, so that the nodes which were given up are another cluster.
 
 // ClusterID returns the ID of the cluster that the client stays with, or "" before the first response.
 // An endpoint of another cluster counts as unavailable. The client follows its cluster through a
-// recovery, which changes the ID; see also SetLandmark.
+// recovery, which changes the ID.
 func (c *Client) ClusterID() string { return c.nodes.expected() }
 
 // ExpectCluster has the client continue the work of an earlier one. It takes that one's ClusterID, and
@@ -56,46 +52,6 @@ func (e *endpoints) follow(id string) {
 	}
 }
 
-// SetLandmark names a directory by which a client with one endpoint recognizes its cluster after a
-// recovery, if the nodes run 0.4.0 or older.
-func (c *Client) SetLandmark(dir *object.Inode) {
-	c.nodes.mu.Lock()
-	defer c.nodes.mu.Unlock()
-	c.nodes.landmark = landmark{dir.ID, dir.Btime}
-}
-
-type landmark struct {
-	inode object.InodeID
-	btime int64
-}
-
-// followLandmark moves the client to the other cluster that has sent a response, if that has the landmark.
-func (c *Client) followLandmark(ctx context.Context, node int, resp *http.Response) bool {
-	e, id := c.nodes, resp.Header.Get(HeaderCluster)
-	e.mu.Lock()
-	want := e.landmark
-	e.mu.Unlock()
-	if want.btime == 0 || len(e.urls) > 1 || resp.Header[HeaderFormerClusters] != nil {
-		return false
-	}
-	var found *Record
-	k := inodeCall("getattr", http.MethodGet, want.inode, "", nil)
-	k.cluster = id
-	k.consume = func(resp *http.Response) error {
-		raw, err := readAnswer(resp)
-		return cmp.Or(err, decodeAnswer(raw, &found))
-	}
-	if _, err := c.attempt(ctx, k, node, &payload{}); err != nil || found == nil || found.Inode().Btime != want.btime {
-		return false
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if id != e.cluster && !slices.Contains(e.former, id) {
-		e.follow(id)
-	}
-	return id == e.cluster
-}
-
 func (e *endpoints) expected() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -119,6 +75,6 @@ func (c *Client) checkCluster(node int, resp *http.Response) error {
 		Kind: object.KindUnavailable.String(),
 		Message: fmt.Sprintf("%s belongs to another cluster, %s, but a client must stay with the same cluster, %s",
 			e.urls[node].Host, id, e.cluster),
-		Hint: "check the endpoint, and that its node has started with its own disks; after a recovery of older nodes, restart this client, or mount again",
+		Hint: "check the endpoint, and that its node has started with its own disks",
 	}})
 }

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/json"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -118,44 +117,6 @@ func TestClientChangesItsClusterOnlyThroughARecovery(t *testing.T) {
 			}
 			if err != nil && (!strings.Contains(err.Error(), "another cluster") || time.Since(start) > 100*sim.Latency) {
 				t.Errorf("%+v: %v after %v", test, err, time.Since(start))
-			}
-		}
-	})
-}
-
-func TestLandmarkLeadsOnlyToTheRecoveryOfOlderNodes(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		type cluster struct {
-			id       string
-			btime    int64
-			former   []string
-			followed bool
-		}
-		var behind atomic.Pointer[cluster]
-		node := func(w http.ResponseWriter, r *http.Request) {
-			now := behind.Load()
-			w.Header().Set(HeaderCluster, now.id)
-			if r.Header.Get(HeaderCluster) != now.id {
-				w.Header()[HeaderFormerClusters] = now.former
-				refuse(w, object.KindUnavailable)
-				return
-			}
-			_ = json.NewEncoder(w).Encode(Inode{Inode: &object.Inode{ID: 7, Type: object.TypeDirectory, Btime: now.btime}})
-		}
-		lone := newTestClient(t, node)
-		for _, c := range []*Client{lone, newTestClient(t, node, node)} {
-			c.ExpectCluster("first")
-			c.SetLandmark(&object.Inode{ID: 7, Btime: 1})
-			for _, next := range []cluster{
-				{id: "unrelated", btime: 2},
-				{id: "never-recovered", btime: 1, former: []string{""}},
-				{id: "recovered", btime: 1, followed: c == lone},
-				{id: "first", btime: 1, followed: c != lone},
-			} {
-				behind.Store(&next)
-				if err := c.Delete(t.Context(), "b", "k", Conditions{}); (err == nil) != next.followed {
-					t.Errorf("%+v at %d endpoints: %v", next, len(c.nodes.urls), err)
-				}
 			}
 		}
 	})

@@ -123,7 +123,7 @@ func (c *Client) attemptCompact(ctx context.Context, k *call, node int, p *paylo
 		offer.pause()
 		return nil, false, nil
 	}
-	if err := c.requireCluster(ctx, k, node, resp); err != nil {
+	if err := c.checkCluster(node, resp); err != nil {
 		offer.pause() // a new connection may lead elsewhere
 		return nil, true, err
 	}

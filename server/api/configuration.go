@@ -7,9 +7,6 @@ import (
 
 // This file has the requests with which a configuration is applied, beside those for single settings.
 
-// standbyRelease is the first release that has them.
-const standbyRelease = "0.5.0"
-
 // ConfigurationCheck is the body of POST /cluster/configuration/check. It has the changes whose validity
 // depends on the cluster.
 type ConfigurationCheck struct {
@@ -55,7 +52,7 @@ type ProviderChange struct {
 
 // CheckConfiguration returns why the cluster would refuse some changes, and makes none.
 func (c *Client) CheckConfiguration(ctx context.Context, check ConfigurationCheck) error {
-	k, err := (&call{op: "check configuration", method: "POST", path: "/cluster/configuration/check", slow: true, since: standbyRelease}).withJSON(check)
+	k, err := (&call{op: "check configuration", method: "POST", path: "/cluster/configuration/check", slow: true}).withJSON(check)
 	if err != nil {
 		return err
 	}
@@ -65,17 +62,17 @@ func (c *Client) CheckConfiguration(ctx context.Context, check ConfigurationChec
 // RememberRemovals has the cluster refuse up to MaxRemovals keys that another one has removed. It removes
 // none that a user has.
 func (c *Client) RememberRemovals(ctx context.Context, list []Removal) error {
-	return c.change(ctx, &call{op: "remember removals", method: "POST", path: "/cluster/configuration/removals", since: standbyRelease}, Removals{list})
+	return c.change(ctx, &call{op: "remember removals", method: "POST", path: "/cluster/configuration/removals"}, Removals{list})
 }
 
 // ChangeUser renames, disables or enables a user.
 func (c *Client) ChangeUser(ctx context.Context, name string, change UserChange) error {
-	return c.change(ctx, &call{op: "change user", method: "PATCH", path: userPath(name), since: standbyRelease}, change)
+	return c.change(ctx, &call{op: "change user", method: "PATCH", path: userPath(name)}, change)
 }
 
 // RenameProvider gives an identity provider another name.
 func (c *Client) RenameProvider(ctx context.Context, name, newName string) error {
-	return c.change(ctx, &call{op: "rename provider", method: "PATCH", path: "/providers/" + EscapeKey(name), since: standbyRelease}, ProviderChange{newName})
+	return c.change(ctx, &call{op: "rename provider", method: "PATCH", path: "/providers/" + EscapeKey(name)}, ProviderChange{newName})
 }
 
 // ReviveKey is ImportKey for a key that the cluster may have removed.

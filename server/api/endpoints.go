@@ -28,7 +28,6 @@ type endpoints struct {
 	cluster  string   // see Client.ClusterID
 	former   []string // its earlier values
 	onChange func(id string, former []string)
-	landmark landmark
 
 	warnedAt []time.Time // by endpoint; see mayWarn
 }

@@ -86,7 +86,7 @@ func (c *Client) Events(ctx context.Context, since map[object.PartitionID]uint64
 
 // BucketEvents is Events from now on, without the changes that are certainly outside the bucket with
 // a root directory. An inode whose record names that bucket is covered until an EventLeft names it,
-// or until a gap. A cluster whose upgrade from 0.3.0 is not finished sends the whole stream instead.
+// or until a gap.
 func (c *Client) BucketEvents(ctx context.Context, root object.InodeID) (*EventStream, error) {
 	k := &call{op: "events", method: "GET", path: "/events", stream: true}
 	k.set(HeaderEventsOf, root.String())
@@ -142,9 +142,9 @@ func (s *EventStream) Close() error {
 }
 
 // warnOfStreamLimit logs, once a minute, that a node refuses event streams or long polls. Their
-// callers try again or do without, so nothing else would show it. 0.3.0 names no flag.
+// callers try again or do without, so nothing else would show it.
 func (c *Client) warnOfStreamLimit(k *call, node int, err error) {
-	if !object.IsKind(err, object.KindOverload) || k.op != "events" && !strings.Contains(err.Error(), "--max-streams") {
+	if !object.IsKind(err, object.KindOverload) || !strings.Contains(err.Error(), "--max-streams") {
 		return
 	}
 	if last, now := c.streamWarning.Load(), time.Now().Unix(); now-last >= 60 && c.streamWarning.CompareAndSwap(last, now) {

@@ -16,7 +16,7 @@ import (
 type RenameFlags struct {
 	NoReplace, Exchange bool
 	// Whiteout leaves a character device 0:0 with mode 0 at the old name, atomically. UID and GID own
-	// it. Until every node supports that, nothing is renamed, and the error is KindNotSupported.
+	// it.
 	Whiteout bool
 	UID, GID uint32
 }
@@ -105,7 +105,7 @@ type NameInDir struct {
 }
 
 // LatestNames returns up to 16 names that an inode was given, the newest first. They may be outdated or
-// incomplete, so look each one up. A node without the route returns KindNotFound.
+// incomplete, so look each one up.
 func (c *Client) LatestNames(ctx context.Context, ino object.InodeID) (names []object.Spot, err error) {
 	var out LatestNames
 	err = c.doJSON(ctx, inodeCall("names", "GET", ino, "/names", nil), &out)

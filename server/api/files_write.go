@@ -67,7 +67,7 @@ func (c *Client) CopyRange(ctx context.Context, src object.InodeID, srcOff int64
 
 // Draft creates a draft of a regular file. A draft is an empty, nameless file that is written and
 // read by its ID, and that does not affect the file until Publish. It expires after an hour without
-// writes. Draft fails with KindVersion or KindNotSupported if a node's release lacks drafts.
+// writes.
 func (c *Client) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
 	return c.inode(ctx, inodeCall("draft", "POST", ino, "/draft", nil))
 }

@@ -20,8 +20,6 @@ const (
 	NullVersion = "null"
 	// MaxVersionHeader bounds the JSON line that precedes the content in a PutVersion, in bytes.
 	MaxVersionHeader = 8 << 20
-
-	historySince = "0.5.0"
 )
 
 // HistoryEntry is a directory, the current version of a key, a noncurrent version or a delete marker.
@@ -76,11 +74,11 @@ type HistoryOptions struct {
 
 func historyCall(op, method, bucket string) *call {
 	return &call{op: op, bucket: bucket, method: method, path: "/buckets/" + EscapeKey(bucket) + "/history",
-		mutation: method != "GET", since: historySince}
+		mutation: method != "GET"}
 }
 
 // History returns a page of everything that a bucket or one of its snapshots has. It fails with KindStale
-// once one of the snapshots is deleted, and with KindNotSupported if the nodes' release lacks it.
+// once one of the snapshots is deleted.
 func (c *Client) History(ctx context.Context, bucket string, o HistoryOptions) (page HistoryPage, err error) {
 	k := historyCall("read history", "GET", bucket)
 	k.query, k.slow = ListOptions{Prefix: o.Prefix, Cursor: o.Cursor, Limit: o.Limit}.query(), true
@@ -140,7 +138,7 @@ type NewVersion struct {
 //
 // It fails with KindExists if the key has a version with that ID, and with KindPrecondition if the current
 // file is not the one to replace, or is younger. It fails with KindInvalid if the entry needs versioning or
-// object lock that the bucket lacks, and with KindNotSupported until the cluster's upgrade is finished.
+// object lock that the bucket lacks.
 func (c *Client) PutVersion(ctx context.Context, bucket string, v NewVersion, content io.Reader) (stored HistoryEntry, err error) {
 	k := historyCall("put version", "POST", bucket)
 	k.key, k.byKey = string(v.Entry.Key), true
@@ -158,15 +156,7 @@ func (c *Client) PutVersion(ctx context.Context, bucket string, v NewVersion, co
 		}
 	}
 	err = c.doJSON(ctx, k, &stored)
-	return stored, likeOlderNode(err)
-}
-
-// likeOlderNode gives the refusal of a cluster whose upgrade is open the kind of an older node's.
-func likeOlderNode(err error) error {
-	if object.IsKind(err, object.KindVersion) {
-		return &object.Error{Kind: object.KindNotSupported, Err: err}
-	}
-	return err
+	return stored, err
 }
 
 // ContentBytes returns how many bytes follow the line.
@@ -204,7 +194,7 @@ func (c *Client) ChangeVersion(ctx context.Context, bucket string, change Versio
 		return err
 	}
 	k.key = string(change.Key)
-	return likeOlderNode(c.doJSON(ctx, k, nil))
+	return c.doJSON(ctx, k, nil)
 }
 
 // prefixed returns a body of a given size that has a line and then content. It can be sent again if

@@ -10,9 +10,6 @@ import (
 // MaxInvitationLife is the longest validity of an invitation.
 const MaxInvitationLife = 30 * 24 * time.Hour
 
-// invitationsSince is the first release that has the routes of invitations.
-const invitationsSince = "0.5.0"
-
 // InvitationID returns the ID of the invitation that a secret opens. It does not reveal the secret.
 func InvitationID(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
@@ -99,12 +96,12 @@ type NodeSecrets struct {
 // Invite creates an invitation, and signs it with the client's own permanent key.
 func (c *Client) Invite(ctx context.Context, issuer Credentials, in NewInvitation) error {
 	in.AccessKey, in.Signature = issuer.AccessKey, issuer.SignInvitation(in.ID, in.User)
-	return c.change(ctx, &call{op: "invite", method: "POST", path: "/invitations", since: invitationsSince}, in)
+	return c.change(ctx, &call{op: "invite", method: "POST", path: "/invitations"}, in)
 }
 
 // Invitations lists the invitations that have not expired.
 func (c *Client) Invitations(ctx context.Context) (list Invitations, err error) {
-	return list, c.doJSON(ctx, &call{op: "invitations", method: "GET", path: "/invitations", since: invitationsSince}, &list)
+	return list, c.doJSON(ctx, &call{op: "invitations", method: "GET", path: "/invitations"}, &list)
 }
 
 // RevokeInvitation ends an invitation. A key or a node that it has added stays.
@@ -127,5 +124,5 @@ func (c *Client) AcceptInvitation(ctx context.Context, in Acceptance) (a Admissi
 }
 
 func invitationCall(op, method, id string) *call {
-	return &call{op: op, method: method, path: "/invitations/" + EscapeKey(id), since: invitationsSince}
+	return &call{op: op, method: method, path: "/invitations/" + EscapeKey(id)}
 }

@@ -68,10 +68,9 @@ const (
 
 // Jobs returns the state of all background jobs. It needs no quorum.
 //
-// Like PauseJob and RunJob, it needs the owner role. It passes over endpoints that run 0.3.0 or older,
-// and fails with KindNotSupported if all do.
+// Like PauseJob and RunJob, it needs the owner role.
 func (c *Client) Jobs(ctx context.Context) (j Jobs, err error) {
-	return j, c.doJSON(ctx, &call{op: "jobs", method: "GET", path: "/cluster/jobs", since: upgradeRelease}, &j)
+	return j, c.doJSON(ctx, &call{op: "jobs", method: "GET", path: "/cluster/jobs"}, &j)
 }
 
 // PauseJob pauses a job in the whole cluster, or resumes it, and returns that job. A pause lasts
@@ -81,14 +80,13 @@ func (c *Client) PauseJob(ctx context.Context, name string, pause bool) (j Jobs,
 	if pause {
 		op, method = "pause job", "PUT"
 	}
-	return j, c.doJSON(ctx, &call{op: op, method: method, path: jobPath(name) + "/pause", mutation: true, since: upgradeRelease, slow: true}, &j)
+	return j, c.doJSON(ctx, &call{op: op, method: method, path: jobPath(name) + "/pause", mutation: true, slow: true}, &j)
 }
 
 // RunJob starts a job on a node, or with "" on all, and returns that job. Poll Jobs for the outcome,
 // which is in JobStatus.Request. It fails with KindConflict if the job is paused.
 func (c *Client) RunJob(ctx context.Context, name, node string) (j Jobs, err error) {
-	return j, c.doJSON(ctx, &call{op: "run job", method: "POST", path: jobPath(name) + "/run", query: url.Values{"node": {node}},
-		since: upgradeRelease, slow: true}, &j)
+	return j, c.doJSON(ctx, &call{op: "run job", method: "POST", path: jobPath(name) + "/run", query: url.Values{"node": {node}}, slow: true}, &j)
 }
 
 func jobPath(name string) string { return "/cluster/jobs/" + url.PathEscape(name) }

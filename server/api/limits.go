@@ -54,10 +54,10 @@ type LimitsList struct {
 
 // Limits returns the caller's limits, and to an administrator all that are stored.
 func (c *Client) Limits(ctx context.Context) (l LimitsList, err error) {
-	return l, c.doJSON(ctx, &call{op: "limits", method: "GET", path: "/limits", since: upgradeRelease}, &l)
+	return l, c.doJSON(ctx, &call{op: "limits", method: "GET", path: "/limits"}, &l)
 }
 
 // SetLimits changes limits. It fails with KindVersion while the cluster's upgrade is not finished.
 func (c *Client) SetLimits(ctx context.Context, change LimitsChange) error {
-	return c.change(ctx, &call{op: "set limits", method: "PATCH", path: "/limits", since: upgradeRelease}, change)
+	return c.change(ctx, &call{op: "set limits", method: "PATCH", path: "/limits"}, change)
 }

@@ -73,7 +73,7 @@ type Mirror struct {
 	State  MirrorState `json:"state"`
 	MirrorSettings
 	MirrorLimits // of a target
-	// HasHistory says that the last complete point has carried it, which a target of 0.4.0 prevents.
+	// HasHistory says that the last complete point has carried it.
 	HasHistory bool `json:"has_history,omitempty"`
 	// Snapshot has the last complete point on this side. It is "" during the first copy.
 	Snapshot     string `json:"snapshot,omitempty"`
@@ -233,7 +233,6 @@ func (c *Client) LimitMirror(ctx context.Context, bucket string, l MirrorLimits)
 	if err != nil {
 		return m, err
 	}
-	k.since = historySince
 	err = c.doJSON(ctx, k, &m)
 	return m, err
 }
@@ -257,8 +256,7 @@ func (c *Client) DemoteMirror(ctx context.Context, bucket string) (m Mirror, err
 	return m, err
 }
 
-// PreviewMirrorDemotion says what DemoteMirror would do now, and changes nothing. A cluster of 0.3.0 fails
-// with KindNotSupported.
+// PreviewMirrorDemotion says what DemoteMirror would do now, and changes nothing.
 func (c *Client) PreviewMirrorDemotion(ctx context.Context, bucket string) (d MirrorDemotion, err error) {
 	k := mirrorCall("demote mirror", "GET", bucket, "/demotion")
 	k.slow = true
@@ -273,7 +271,7 @@ func (c *Client) VerifyMirror(ctx context.Context, bucket string, each func(Mirr
 }
 
 // VerifyMirrorFrom is VerifyMirror for the keys from one on. After an error, the line that it returns has
-// the key from which to continue, if there is one. Nodes before release 0.5.0 refuse a key.
+// the key from which to continue, if there is one.
 func (c *Client) VerifyMirrorFrom(ctx context.Context, bucket, from string, each func(MirrorCheck) error) (last MirrorCheck, err error) {
 	k := mirrorCall("verify mirror", "POST", bucket, "/verify")
 	if from != "" {

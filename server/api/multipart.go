@@ -37,8 +37,7 @@ func (c *Client) CompleteUpload(ctx context.Context, bucket, key, upload string,
 	return c.complete(ctx, bucket, key, upload, PartList{Parts: parts}, cond)
 }
 
-// CompleteSparseUpload is CompleteUpload for a file with holes. A node of an older release refuses
-// it with KindInvalid.
+// CompleteSparseUpload is CompleteUpload for a file with holes.
 func (c *Client) CompleteSparseUpload(ctx context.Context, bucket, key, upload string, file SparseFile, cond Conditions) (Object, error) {
 	if file.Data == nil {
 		file.Data = []DataRange{}

@@ -240,9 +240,6 @@ func (c *Client) Share(ctx context.Context, bucket, key string, life time.Durati
 	k := objectCall("share", "POST", bucket, key, url.Values{"share": {seconds}})
 	k.mutation, k.byKey = false, false
 	err = c.doJSON(ctx, k, &s)
-	if link, bad := url.Parse(s.Path); bad == nil && link.RawQuery != "" { // a node of 0.3.0 does not report it
-		s.Shortened = link.Query().Get("X-Amz-Expires") != seconds
-	}
 	return s, err
 }
 

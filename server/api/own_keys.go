@@ -2,9 +2,6 @@ package api
 
 import "context"
 
-// selfServiceRelease is the first release whose users can see and rotate their own keys.
-const selfServiceRelease = "0.5.0"
-
 // OwnKeys is the response to GET /keys.
 type OwnKeys struct {
 	Keys []AccessKey `json:"keys"` // empty for temporary credentials
@@ -27,11 +24,11 @@ type KeyRotation struct {
 
 // OwnKeys returns the caller's access keys, and whether it may rotate them.
 func (c *Client) OwnKeys(ctx context.Context) (k OwnKeys, err error) {
-	return k, c.doJSON(ctx, &call{op: "own keys", method: "GET", path: "/keys", since: selfServiceRelease}, &k)
+	return k, c.doJSON(ctx, &call{op: "own keys", method: "GET", path: "/keys"}, &k)
 }
 
 // RotateOwnKey atomically replaces one of the caller's access keys. Store the new key first: if the
 // response is lost, the call fails although the old key may be gone.
 func (c *Client) RotateOwnKey(ctx context.Context, id string, r KeyRotation) error {
-	return c.change(ctx, &call{op: "rotate key", method: "POST", path: "/keys/" + EscapeKey(id) + "/rotation", since: selfServiceRelease}, r)
+	return c.change(ctx, &call{op: "rotate key", method: "POST", path: "/keys/" + EscapeKey(id) + "/rotation"}, r)
 }

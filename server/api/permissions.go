@@ -32,7 +32,7 @@ func (c *Client) KeyPermissions(ctx context.Context, bucket, key string) (Permis
 }
 
 func (c *Client) permissions(ctx context.Context, query url.Values) (p Permissions, err error) {
-	k := &call{op: "get permissions", bucket: query.Get("bucket"), method: "GET", path: "/permissions", query: query, since: standbyRelease}
+	k := &call{op: "get permissions", bucket: query.Get("bucket"), method: "GET", path: "/permissions", query: query}
 	err = c.doJSON(ctx, k, &p)
 	return p, err
 }

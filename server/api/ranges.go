@@ -54,7 +54,7 @@ func ParseRanges(text string) (ranges []Range, err error) {
 // write replaced, or 0 if the node does not know it.
 //
 // After KindTooLarge, KindPrecondition or KindConflict the ranges can still be written separately.
-// KindNotSupported means that the node's release lacks the route. Concurrent calls on a draft must
+// Concurrent calls on a draft must
 // not interleave their ranges.
 func (c *Client) WriteRanges(ctx context.Context, ino object.InodeID, ranges []Range, data []byte, a SetAttr) (n *object.Inode, previous uint64, err error) {
 	k := inodeCall("write ranges", "PATCH", ino, "/content", url.Values{"ranges": {formatRanges(ranges)}})

@@ -16,7 +16,7 @@ func (c *Client) doRecords(ctx context.Context, k *call, out any) error {
 	return err
 }
 
-// acceptRecords asks for CBOR. Older nodes, and most routes, respond with JSON.
+// acceptRecords asks for CBOR. Most routes respond with JSON.
 func (k *call) acceptRecords() { k.set("Accept", cborpage.MediaType+", application/json") }
 
 func readRecords(resp *http.Response, out any) error {

@@ -19,7 +19,7 @@ type Renamed struct {
 	Dirs []*Record `json:"dirs,omitempty"`
 }
 
-// RenameAndStat is Rename, and returns the inodes that it has changed. An older node returns none.
+// RenameAndStat is Rename, and returns the inodes that it has changed.
 func (c *Client) RenameAndStat(ctx context.Context, from, to object.Spot, f RenameFlags) (*Renamed, error) {
 	k, err := renameCall(from, to, f)
 	if err != nil {

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -26,6 +28,9 @@ func checkResponse(k *call, resp *http.Response) error {
 	return foreignError(resp)
 }
 
+// lacksRoute matches what a node says of a route or method that it does not have.
+var lacksRoute = regexp.MustCompile(`^(there is nothing at /|[A-Z]+ is not allowed on /)`)
+
 // problemOf reads a node's error response.
 func problemOf(resp *http.Response) error {
 	kind := object.ParseKind(resp.Header.Get(HeaderError))
@@ -34,9 +39,10 @@ func problemOf(resp *http.Response) error {
 	if json.Unmarshal(raw, &p) != nil || p.Message == "" {
 		p.Message = fmt.Sprintf("the server responded %s", resp.Status)
 	}
-	if kind == object.KindNotFound && strings.HasPrefix(p.Message, "there is nothing at /") {
-		// Older nodes report an unknown route like a missing object.
-		kind, p.Kind, p.Hint = object.KindNotSupported, "", ""
+	if (kind == object.KindNotSupported || kind == object.KindNotFound) && lacksRoute.MatchString(p.Message) {
+		kind, p.Kind = object.KindNotSupported, "" // the oldest nodes report it like a missing object
+		p.Message += "; this client needs nodes of release " + formats.PreviousRelease + " or later"
+		p.Hint = "check the endpoint, and upgrade the nodes and finish their upgrade before you upgrade clients"
 	}
 	if p.Kind == "" {
 		p.Kind = kind.String()

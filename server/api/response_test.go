@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -56,15 +57,21 @@ func TestClientFailsOverFromAProxyWithoutARoute(t *testing.T) {
 	})
 }
 
-func TestUnknownRouteOfAnOlderNodeIsNoMissingObject(t *testing.T) {
+func TestMissingRouteNamesTheReleaseThatTheClientNeeds(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		c := newTestClient(t, func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set(HeaderError, "NotFound")
-			w.WriteHeader(http.StatusNotFound)
-			io.WriteString(w, `{"kind":"NotFound","message":"there is nothing at /prefix`+r.URL.Path+`; GET /openapi.json lists what there is"}`)
-		})
-		if _, err := c.GetAttr(t.Context(), 7); !object.IsKind(err, object.KindNotSupported) {
-			t.Error(err)
+		for message, kind := range map[string]object.Kind{
+			"there is nothing at /fs/inodes/7; GET /openapi.json lists what there is": object.KindNotFound,
+			"there is nothing at /fs/inodes/7":                                        object.KindNotSupported,
+			"GET is not allowed on /fs/inodes/7; use POST":                            object.KindNotSupported,
+		} {
+			c := newTestClient(t, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set(HeaderError, kind.String())
+				w.WriteHeader(http.StatusNotFound)
+				fmt.Fprintf(w, `{"kind":%q,"message":%q}`, kind, message)
+			})
+			if _, err := c.GetAttr(t.Context(), 7); !object.IsKind(err, object.KindNotSupported) || !strings.Contains(err.Error(), "0.5.0 or later") {
+				t.Errorf("%s: %v", message, err)
+			}
 		}
 	})
 }

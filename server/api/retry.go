@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -54,7 +53,6 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		}
 	}
 	var spent time.Duration // in which nothing got on
-	var refusal error       // of a node that has the route, but does not support the request
 	redated := 0
 	k.node = c.nodes.first()
 	for attempt := 0; ; attempt++ {
@@ -89,7 +87,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			continue
 		}
 		if c.mayReauthorize(err) && c.opts.Reauthorize(ctx, start) && again(ctx, p, c.opts.RetryFor) {
-			k.node = c.nextNode(k) // the fault may be this node's, such as its clock
+			k.node = c.nodes.next(k.node) // the fault may be this node's, such as its clock
 			continue
 		}
 		if isRejection(err, p) {
@@ -104,20 +102,6 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			if !k.once && attempt < c.opts.Retries && again(ctx, p, c.opts.RetryFor) && c.offerElsewhere(ctx, k) {
 				continue
 			}
-		}
-		if c.noteOlder(k, err) {
-			if isOwnRefusal(err) {
-				refusal = err
-			}
-			if len(k.older) == len(c.nodes.urls) {
-				return nil, k.fail(cmp.Or(refusal, errAllOlder(k)))
-			}
-			if !again(ctx, p, c.opts.RetryFor) {
-				return nil, k.fail(ended(ctx, cmp.Or(refusal, err)))
-			}
-			k.node = c.nextNode(k)
-			attempt-- // nothing has failed
-			continue
 		}
 		delay := backoff(attempt, len(c.nodes.urls))
 		spent += time.Since(p.gotOn(start)) + delay
@@ -135,7 +119,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		if end := sleep(ctx, delay); end != nil {
 			return nil, k.fail(object.Errorf(object.KindOf(end), "%w; the last attempt: %v", end, err))
 		}
-		k.node = c.nextNode(k)
+		k.node = c.nodes.next(k.node)
 	}
 }
 
@@ -256,7 +240,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 	if k.stream {
 		idle = 0
 	}
-	if err := c.requireCluster(ctx, k, node, resp); err != nil {
+	if err := c.checkCluster(node, resp); err != nil {
 		cancel()
 		resp.Body.Close()
 		return nil, err
@@ -264,14 +248,6 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 	resp.Body = newAnswer(resp.Body, idle, cancel)
 	c.compact.noteOffer(node, resp)
 	return c.accept(ctx, k, node, req, resp)
-}
-
-// requireCluster returns a rejection if a response is that of a cluster which the client does not follow.
-func (c *Client) requireCluster(ctx context.Context, k *call, node int, resp *http.Response) error {
-	if err := c.checkCluster(node, resp); err != nil && k.cluster == "" && !c.followLandmark(ctx, node, resp) {
-		return err
-	}
-	return nil
 }
 
 // accept ends an attempt that has got a response.

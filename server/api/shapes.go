@@ -19,7 +19,7 @@ type Bucket struct {
 	Quota     *Quota     `json:"quota,omitempty"`
 	// Versioning is "enabled", "suspended", or "" if it was never enabled.
 	Versioning string `json:"versioning,omitempty"`
-	// ObjectLock is nil if the bucket has no object lock, and from nodes before 0.5.0.
+	// ObjectLock is nil if the bucket has no object lock.
 	ObjectLock *ObjectLock `json:"object_lock,omitempty"`
 	// MountRetention means that the default retention of object lock covers the files of mounts.
 	MountRetention bool `json:"mount_retention,omitempty"`
@@ -41,7 +41,7 @@ type Bucket struct {
 // Webhook is an HTTP server that is notified of the changes in a bucket.
 type Webhook struct {
 	URL string `json:"url"` // http or https; "" removes the webhook
-	// Off means that it is sent nothing. That needs a finished upgrade to 0.5.0.
+	// Off means that it is sent nothing.
 	Off bool `json:"off,omitempty"`
 	// Events are S3 event names, such as s3:ObjectCreated:Put, or prefixes of them that end in "*".
 	// An empty list means all.

@@ -157,8 +157,7 @@ func (c *Client) BeginDeviceLogin(ctx context.Context, provider string) (d Devic
 	return d, c.askProvider(ctx, "sign in", "/login/device", NewDeviceLogin{Provider: provider}, &d)
 }
 
-// BeginOnlineDeviceLogin is BeginDeviceLogin without the scope offline_access. It needs a node of
-// version 0.4.0.
+// BeginOnlineDeviceLogin is BeginDeviceLogin without the scope offline_access.
 func (c *Client) BeginOnlineDeviceLogin(ctx context.Context, provider string) (d DeviceLogin, err error) {
 	return d, c.askProvider(ctx, "sign in", "/login/device", NewDeviceLogin{Provider: provider, NoOfflineAccess: true}, &d)
 }
@@ -210,7 +209,7 @@ func (c *Client) RevokeSessions(ctx context.Context, user string) error {
 
 // RevokeAllSessions ends the temporary credentials of all users, by replacing the secret behind them.
 func (c *Client) RevokeAllSessions(ctx context.Context) error {
-	return c.change(ctx, &call{op: "revoke sessions", method: "DELETE", path: "/sessions", since: "0.5.0"}, nil)
+	return c.change(ctx, &call{op: "revoke sessions", method: "DELETE", path: "/sessions"}, nil)
 }
 
 func providerPath(name string) string { return "/providers/" + EscapeKey(name) }

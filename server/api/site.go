@@ -150,7 +150,7 @@ type SiteChange struct {
 	Accept    *SiteTerms     `json:"accept,omitempty"` // for the buckets that arrive from now on
 	Step      SiteStep       `json:"step,omitempty"`
 	Promotion *SitePromotion `json:"promotion,omitempty"`
-	// Rename renames a target in a promotion. It needs a finished upgrade to 0.5.0.
+	// Rename renames a target in a promotion.
 	Rename *TargetName `json:"rename,omitempty"`
 }
 
@@ -160,7 +160,7 @@ type SealRequest struct {
 }
 
 func siteCall(op, method, path string) *call {
-	return &call{op: op, method: method, path: "/cluster" + path, slow: true, since: upgradeRelease}
+	return &call{op: op, method: method, path: "/cluster" + path, slow: true}
 }
 
 // Site describes the cluster's part in mirrors of all buckets.
@@ -177,9 +177,7 @@ func (c *Client) ChangeSite(ctx context.Context, change SiteChange) error {
 
 // OtherSite asks the target of the mirror of all buckets for its state.
 func (c *Client) OtherSite(ctx context.Context) (s OtherSite, err error) {
-	k := siteCall("site status", "GET", "/site/other")
-	k.since = standbyRelease
-	err = c.doJSON(ctx, k, &s)
+	err = c.doJSON(ctx, siteCall("site status", "GET", "/site/other"), &s)
 	return s, err
 }
 

@@ -7,13 +7,13 @@ import (
 
 func backupSnapshotsCall(op, method, bucket string) *call {
 	return &call{op: op, bucket: bucket, method: method, path: "/buckets/" + EscapeKey(bucket) + "/backup-snapshots",
-		mutation: true, since: historySince}
+		mutation: true}
 }
 
 // CreateBackupSnapshot is CreateSnapshot for a backup, and needs only the read role on all buckets. The
 // snapshot expires after 8 days, and is deleted earlier if its user takes more than four, or if another
 // snapshot needs its space. The quota on snapshots does not refuse it, but while that is reached, it
-// replaces the user's others and expires after 12 hours. It fails with KindNotSupported until the cluster's upgrade is finished.
+// replaces the user's others and expires after 12 hours.
 func (c *Client) CreateBackupSnapshot(ctx context.Context, bucket, name string) (s Snapshot, err error) {
 	k, err := backupSnapshotsCall("create snapshot", "POST", bucket).withJSON(NewSnapshot{name})
 	if err != nil {

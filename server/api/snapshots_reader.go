@@ -46,8 +46,8 @@ func (r *SnapshotReader) call(op, sub, key string) *call {
 	k := snapshotsCall(op, "GET", r.bucket)
 	k.path += "/" + url.PathEscape(r.snapshot.Name) + sub
 	k.key, k.query = key, url.Values{"id": {strconv.FormatUint(r.snapshot.ID, 10)}, "key": {key}}
-	if r.version != "" { // an older node would ignore the parameter, so it has a route of its own
-		k.path, k.since = strings.TrimSuffix(k.path, sub)+"/versions/"+url.PathEscape(r.version)+sub, historySince
+	if r.version != "" {
+		k.path = strings.TrimSuffix(k.path, sub) + "/versions/" + url.PathEscape(r.version) + sub
 	}
 	return k
 }

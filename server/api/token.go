@@ -44,11 +44,10 @@ func (c *Client) ResumeSession(id object.ClientID, above uint64) {
 }
 
 // FenceSession returns once no request of a session's earlier clients can take effect. It takes the
-// arguments of ResumeSession. It passes over endpoints that run 0.3.0 or older, and fails with
-// KindNotSupported if no other responds.
+// arguments of ResumeSession.
 func (c *Client) FenceSession(ctx context.Context, id object.ClientID, above uint64) error {
 	return c.doJSON(ctx, &call{op: "fence session", method: http.MethodPost, path: "/fs/sessions/" + id.String() + "/fence",
-		query: url.Values{"through": {strconv.FormatUint(above, 10)}}, since: upgradeRelease, misses: map[int]int{}}, nil)
+		query: url.Values{"through": {strconv.FormatUint(above, 10)}}}, nil)
 }
 
 // begin takes the next number.

@@ -43,11 +43,10 @@ type UpgradeNode struct {
 
 // Upgrade returns the state of the upgrade. It needs no quorum.
 //
-// Like HoldUpgrade and FinishUpgrade, it passes over endpoints that run 0.3.0 or older, and fails
-// with KindNotSupported if all do. All three concern the upgrade to the release of the node that
+// Like HoldUpgrade and FinishUpgrade, it concerns the upgrade to the release of the node that
 // responds, so in a cluster of two releases give only endpoints that run the newer one.
 func (c *Client) Upgrade(ctx context.Context) (u Upgrade, err error) {
-	return u, c.doJSON(ctx, &call{op: "upgrade", method: "GET", path: "/cluster/upgrade", since: upgradeRelease}, &u)
+	return u, c.doJSON(ctx, &call{op: "upgrade", method: "GET", path: "/cluster/upgrade"}, &u)
 }
 
 // HoldUpgrade keeps the upgrade from finishing by itself, or undoes that. A hold fails with
@@ -57,15 +56,12 @@ func (c *Client) HoldUpgrade(ctx context.Context, hold bool) error {
 	if hold {
 		method = "PUT"
 	}
-	return c.doJSON(ctx, &call{op: "upgrade hold", method: method, path: "/cluster/upgrade/hold", since: upgradeRelease}, nil)
+	return c.doJSON(ctx, &call{op: "upgrade hold", method: method, path: "/cluster/upgrade/hold"}, nil)
 }
 
 // FinishUpgrade switches the cluster to the new formats, even under a hold. No node can return to
 // the previous release afterwards. It fails with KindVersion if a member runs an older build, and
 // with KindUnavailable if one does not respond. It is safe to repeat.
 func (c *Client) FinishUpgrade(ctx context.Context) error {
-	return c.doJSON(ctx, &call{op: "upgrade finish", method: "POST", path: "/cluster/upgrade/finish", since: upgradeRelease, slow: true}, nil)
+	return c.doJSON(ctx, &call{op: "upgrade finish", method: "POST", path: "/cluster/upgrade/finish", slow: true}, nil)
 }
-
-// upgradeRelease is the first release that has these routes.
-const upgradeRelease = "0.4.0"

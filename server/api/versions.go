@@ -55,8 +55,7 @@ func (c *Client) DeleteVersion(ctx context.Context, bucket, key, id string) erro
 }
 
 // DeleteVersionIf is DeleteVersion on conditions, which NullVersion needs: a write may give that ID to
-// another object. To the conditions, a delete marker is an object that does not exist. With any, it
-// fails with KindNotSupported before release 0.5.0.
+// another object. To the conditions, a delete marker is an object that does not exist.
 func (c *Client) DeleteVersionIf(ctx context.Context, bucket, key, id string, cond Conditions) error {
 	k := objectCall("delete version", "DELETE", bucket, key, url.Values{"version": {id}})
 	cond.stamp(k)

@@ -73,10 +73,3 @@ func (a *Authority) actionsOf(what Action, root object.InodeID) []string {
 	}
 	return actions
 }
-
-// AllowNumber is AllowInode without a request, so that any Deny refuses it.
-//
-// Deprecated: Use AllowInode.
-func (a *Authority) AllowNumber(ctx context.Context, who Identity, what Action, bucket string, root object.InodeID) (seen bool, err error) {
-	return a.AllowInode(ctx, who, InodeRequest{Action: what, Bucket: bucket, Root: root})
-}

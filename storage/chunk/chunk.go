@@ -61,9 +61,6 @@ const (
 	OpJournalRemove vfs.Op = "chunk.journal.remove" // of a replayed segment
 	OpCheckpoint    vfs.Op = "chunk.checkpoint"     // the sync of a replayed chunk's file
 	OpReplay        vfs.Op = "chunk.replay"         // reading a segment and rewriting its chunks
-
-	// Deprecated: no journal is written, so no call has these labels.
-	OpJournalCreate, OpJournal vfs.Op = "chunk.journal.create", "chunk.journal"
 )
 
 // Defaults of Options.

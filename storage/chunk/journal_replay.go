@@ -14,11 +14,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// EnableJournal does nothing.
-//
-// Deprecated: journals are only replayed. Use EnablePacks.
-func (s *Store) EnableJournal() {}
-
 func (d *disk) segmentPath(i int) string { return filepath.Join(d.dir, fmt.Sprint("journal.", i)) }
 
 // replayJournal restores the chunk files of all live records durably, and removes the segments. The

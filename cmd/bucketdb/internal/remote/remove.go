@@ -71,7 +71,7 @@ func RemoveBucket(ctx context.Context, client *api.Client, name string) error {
 type remover struct {
 	client *api.Client
 	bucket string
-	// singly means that the cluster is too old to delete in bulk, or that the caller may not.
+	// singly means that the caller may not delete in bulk.
 	singly bool
 }
 
@@ -80,7 +80,7 @@ func (r *remover) removeInBulk(ctx context.Context, items []api.Listed) (left []
 	for some := range slices.Chunk(items, api.MaxListed) {
 		if !r.singly {
 			rest, err := r.client.DeleteListed(ctx, r.bucket, some)
-			r.singly = object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindPermission)
+			r.singly = object.IsKind(err, object.KindPermission)
 			if err == nil {
 				some = rest
 			} else if !r.singly {

@@ -128,16 +128,16 @@ func TestInterruptedRemoveBucketRepeatsNothing(t *testing.T) {
 	}
 }
 
-func TestRemoveBucketWorksWithNodesThatLackBulkDeletion(t *testing.T) {
+func TestRemoveBucketWorksWhereBulkDeletionIsDenied(t *testing.T) {
 	n := filled(t, 5, true)
 	for range 6 { // its versions span pages, so one of them becomes current again
 		n.Put("box", "key")
 	}
 	var asked atomic.Int64
-	older := n.Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+	denying := n.Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 		if isBulk(r) {
 			asked.Add(1)
-			refuse(w, http.StatusNotFound, object.KindNotSupported)
+			refuse(w, http.StatusForbidden, object.KindPermission)
 			return
 		}
 		if strings.HasSuffix(r.URL.Path, "/versions") {
@@ -145,7 +145,7 @@ func TestRemoveBucketWorksWithNodesThatLackBulkDeletion(t *testing.T) {
 		}
 		node.ServeHTTP(w, r)
 	})
-	n.Check(RemoveBucket(t.Context(), older.Client, "box"))
+	n.Check(RemoveBucket(t.Context(), denying.Client, "box"))
 	if wantNoBox(n); asked.Load() != 1 {
 		t.Errorf("it has tried the route %d times", asked.Load())
 	}

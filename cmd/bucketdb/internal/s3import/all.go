@@ -42,9 +42,6 @@ func RunAll(ctx context.Context, from *Source, to *api.Client, export *minioiam.
 	case len(names) == 0: // its users may still have access to lose
 		s.incomplete = append(s.incomplete, errNoBucket)
 	}
-	if err := requireHistory(ctx, to); err != nil {
-		return s, err
-	}
 	var u *users
 	o.History = true
 	importerOf := func(name string) *importer {

@@ -103,7 +103,7 @@ func (im *importer) follow(ctx context.Context, v version, e api.HistoryEntry, t
 	}
 	if !im.DryRun && (visible || change.Origin != nil) {
 		if err := im.to.ChangeVersion(ctx, im.target, change); err != nil {
-			return historyError(err)
+			return err
 		}
 	}
 	if visible {

@@ -8,12 +8,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-var errNoHistory = errors.New("the cluster cannot store a bucket's history")
 
 // runHistory imports a bucket with its versions and settings.
 func (im *importer) runHistory(ctx context.Context) error {
@@ -26,9 +22,6 @@ func (im *importer) runHistory(ctx context.Context) error {
 	}
 	im.versioned, im.queryLocks = theirs.Versioning != "", theirs.ObjectLock != nil || theirs.unread["object_lock"] != nil
 	im.queryACLs, im.bucketOwner = theirs.mayHaveObjectACLs() && !im.skips(skipObjectACL), theirs.owner
-	if err := requireHistory(ctx, im.to); err != nil {
-		return err
-	}
 	s, err := im.openSettings(ctx, theirs)
 	if err == nil {
 		err = s.checkTarget()
@@ -53,32 +46,6 @@ func (im *importer) runHistory(ctx context.Context) error {
 	}
 	if n := im.result.renumbered; n > 0 && err == nil {
 		im.printAboutBucket("warning", "%d versions have other IDs here than at the source: --version-map lists them", n)
-	}
-	return err
-}
-
-// requireHistory fails if the cluster is known to be too old. A user with only some buckets cannot ask it, and learns
-// that from the first request for history.
-func requireHistory(ctx context.Context, to *api.Client) error {
-	u, err := to.Upgrade(ctx)
-	switch {
-	case object.IsKind(err, object.KindNotSupported):
-		return noHistory(err)
-	case err == nil && u.Protocol != 0 && !formats.History.In(u.Protocol):
-		return noHistory(errors.New("it has the formats of an earlier release"))
-	}
-	return nil
-}
-
-func noHistory(why error) error {
-	return cli.Advise(fmt.Errorf("%w: %s", errNoHistory, cli.Message(why)),
-		"Upgrade it to 0.5.0 or later, and finish the upgrade. Without --all and --history, import copies the current objects of a bucket.")
-}
-
-// historyError names the cause if a request for history has failed because the cluster is too old.
-func historyError(err error) error {
-	if object.IsKind(err, object.KindNotSupported) {
-		return noHistory(err)
 	}
 	return err
 }
@@ -172,7 +139,7 @@ func (r *historyReader) peek(ctx context.Context) (*api.HistoryEntry, error) {
 		}
 		page, err := r.im.to.History(ctx, r.im.target, r.options)
 		if err != nil {
-			return nil, historyError(err)
+			return nil, err
 		}
 		r.page, r.options.Cursor, r.ended = page.Entries, page.Cursor, page.Cursor == ""
 	}

@@ -407,15 +407,3 @@ func TestImportWithoutHistoryFollowsAndWarns(t *testing.T) {
 		t.Error("the owner's import has set no legal hold")
 	}
 }
-
-func TestHistoryNeedsAFinishedUpgrade(t *testing.T) {
-	t.Parallel()
-	f := newStore(t, testnode.WithoutHistory(t), "Enabled")
-	f.put("k", "1", "2")
-	f.fails("finish the upgrade")
-	if _, err := f.Client.Bucket(t.Context(), f.bucket); !object.IsKind(err, object.KindBucketNotFound) {
-		t.Errorf("the bucket was created: %v", err)
-	}
-	f.completes("it has versioning", withoutHistory)
-	f.completes("0 objects copied, 1 already present", withoutHistory)
-}

@@ -179,7 +179,7 @@ func (im *importer) importKey(ctx context.Context, key string, sync func(again b
 
 // endsAll reports whether an error would recur in every bucket.
 func endsAll(ctx context.Context, err error) bool {
-	return ctx.Err() != nil || errors.Is(err, errSourceDown) || errors.Is(err, errNoHistory) ||
+	return ctx.Err() != nil || errors.Is(err, errSourceDown) || object.IsKind(err, object.KindVersion) ||
 		object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindUnauthenticated)
 }
 

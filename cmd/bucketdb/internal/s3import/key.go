@@ -156,7 +156,7 @@ func (im *importer) putVersion(ctx context.Context, in api.NewVersion, content i
 	if in.Entry.Encrypted && object.IsKind(err, object.KindNotSupported) { // only an administrator learns that beforehand
 		return errCannotEncrypt(err)
 	}
-	return historyError(err)
+	return err
 }
 
 // errCannotEncrypt is why a version is skipped that would become plaintext.

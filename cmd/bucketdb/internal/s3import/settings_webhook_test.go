@@ -128,17 +128,6 @@ func TestWebhooksArriveTurnedOff(t *testing.T) {
 	})
 }
 
-// A node of 0.4.0 would ignore that it is off, and send its events.
-func TestWebhookThatIsOffNeedsAFinishedUpgrade(t *testing.T) {
-	t.Parallel()
-	node := testnode.WithoutHistory(t)
-	_, err := node.Client.CreateBucket(t.Context(), "box", "")
-	node.Check(err)
-	if _, err := node.Client.SetWebhook(t.Context(), "box", api.Webhook{URL: "http://127.0.0.1:1/", Off: true}); !strings.Contains(fmt.Sprint(err), "upgrade finish") {
-		t.Errorf("it was set with %v", err)
-	}
-}
-
 func FuzzParseMinIOConfig(f *testing.F) {
 	f.Add(exportedConfig, "one")
 	f.Add(`notify_webhook:a endpoint="http://x/ y" auth_token="Digest a="b""`, "a")

@@ -52,16 +52,10 @@ func guarded(t *testing.T, config replication.Config) Node {
 }
 
 // Upgraded runs a node on a store with the formats of the previous release, so its upgrade is open.
-func Upgraded(t *testing.T) Node { return UpgradedFrom(t, formats.PreviousProtocol) }
-
-// WithoutHistory is Upgraded for a store whose formats cannot take the history of another bucket.
-func WithoutHistory(t *testing.T) Node { return UpgradedFrom(t, formats.History.Protocol()-1) }
-
-// UpgradedFrom is Upgraded for the release with the given protocol.
-func UpgradedFrom(t *testing.T, protocol uint64) Node {
+func Upgraded(t *testing.T) Node {
 	n, config := Node{T: t}, newConfig(t, "")
 	previous := config
-	previous.Env.Protocol = protocol
+	previous.Env.Protocol = formats.PreviousProtocol
 	node, err := replication.Open(t.Context(), previous)
 	n.Check(err)
 	n.Check(node.Close())

@@ -5,7 +5,6 @@ package transfer
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"io/fs"
 	"mime"
@@ -47,7 +46,6 @@ type Manager struct {
 	Checkpoints Checkpoints
 	PartSize    int64 // overrides the default
 
-	noSparse      atomic.Bool  // the node has refused a file with holes
 	inheritances  sync.Map     // what passedOnBy has found, by remote.Location
 	refusedSetuid atomic.Int64 // files
 }
@@ -86,15 +84,10 @@ func (m *Manager) uploadContent(ctx context.Context, f *os.File, info fs.FileInf
 		return err
 	}
 	size := info.Size()
-	if size > object.MaxInline && !m.noSparse.Load() {
+	if size > object.MaxInline {
 		if packed := pack(f, info, api.MaxDataRanges); packed != nil {
 			m.Progress.Expect(packed.bytes)
-			if err := m.uploadParts(ctx, f.Name(), packed, packed.bytes, to, o); !errors.Is(err, errNoSparse) {
-				return err
-			}
-			if !m.noSparse.Swap(true) {
-				m.Progress.Printf("warning: holes are stored as zeros, because %v", errNoSparse)
-			}
+			return m.uploadParts(ctx, f.Name(), packed, packed.bytes, to, o)
 		}
 	}
 	m.Progress.Expect(size)
@@ -114,8 +107,6 @@ func partSizeFor(size int64) int64 {
 	}
 	return n
 }
-
-var errNoSparse = errors.New("the node runs a release that cannot take them in an upload")
 
 // uploadParts stores a large file, or a packedFile. If it fails, what was sent is dropped, unless a
 // checkpoint lets another attempt continue.
@@ -162,9 +153,6 @@ func (m *Manager) uploadParts(ctx context.Context, path string, f io.ReaderAt, s
 	var made api.Object
 	if packed, ok := f.(*packedFile); ok {
 		made, err = m.Client.CompleteSparseUpload(ctx, to.Bucket, to.Key, id, api.SparseFile{Parts: parts, Size: packed.size, Data: packed.data}, api.Conditions{})
-		if object.IsKind(err, object.KindInvalid) {
-			return errNoSparse
-		}
 	} else {
 		made, err = m.Client.CompleteUpload(ctx, to.Bucket, to.Key, id, parts, api.Conditions{})
 	}
