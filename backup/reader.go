@@ -11,6 +11,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -73,7 +74,7 @@ func (r *reader) line() (l line, err error) {
 		return l, err
 	}
 	if err := json.Unmarshal(raw, &l); err != nil {
-		return l, r.damaged(err)
+		return l, r.damaged(unmarshal.Explain(err))
 	}
 	if l.End == nil && len(r.open) == 0 {
 		r.sum.Write(raw)

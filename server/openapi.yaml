@@ -3203,7 +3203,7 @@ components:
         compression: {$ref: "#/components/schemas/Compression"}
         encryption: {type: boolean, description: whether new data is encrypted}
         webhook: {$ref: "#/components/schemas/Webhook"}
-        lifecycle: {type: array, items: {$ref: "#/components/schemas/LifecycleRule"}, description: replaces all existing rules; an empty list removes them}
+        lifecycle: {type: array, items: {$ref: "#/components/schemas/LifecycleRule"}, description: "replaces all existing rules; an empty list removes them. Amazon's form, an object with Rules, is accepted too"}
     LifecycleRule:
       type: object
       description: >-

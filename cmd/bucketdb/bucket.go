@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/internal/sse"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -242,7 +243,9 @@ func (a *app) policyCommand() *cobra.Command {
 is the policy that S3 clients see. This one lets everybody read what is below public/:
 
   {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*",
-    "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/public/*"}]}`,
+    "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/public/*"}]}
+
+FILE may also be what 'aws s3api get-bucket-policy' prints.`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			name := remote.BucketName(args[0])
@@ -253,6 +256,9 @@ is the policy that S3 clients see. This one lets everybody read what is below pu
 				return client.DeletePolicy(ctx, name)
 			case len(args) == 2:
 				document, err := a.readText(args[1])
+				if err == nil {
+					document, err = policy.Unwrap(document) // a node of 0.5.0 does not
+				}
 				if err != nil {
 					return err
 				}

@@ -98,7 +98,7 @@ func parseYAML(text []byte) (settings []setting, err error) {
 		if err := d.Decode(&doc); errors.Is(err, io.EOF) {
 			return settings, nil
 		} else if err != nil {
-			return nil, textfile.ExplainYAML(text, err)
+			return nil, err
 		}
 		root := doc.Content[0]
 		if root.Kind != yaml.MappingNode && root.ShortTag() != "!!null" {

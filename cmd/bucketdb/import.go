@@ -88,7 +88,7 @@ the cause.`,
 	flags.BoolVar(&o.NoMD5, "no-md5", false, "do not compare contents with ETags, for a source whose ETags only look like MD5 sums")
 	flags.BoolVar(&f.all, "all", false, "copy every bucket, with its history and settings")
 	flags.BoolVar(&o.History, "history", false, "also copy versions, delete markers, locks, encryption and the bucket's settings")
-	flags.StringVar(&f.iam, "iam", "", "with --all, add the users in this `FILE` of 'mc admin cluster iam export'")
+	flags.StringVar(&f.iam, "iam", "", "with --all, add the users in this `FILE` of 'mc admin cluster iam export', or in its unpacked directory; - is standard input")
 	flags.StringVar(&f.minioConfig, "minio-config", "", "take the addresses and tokens of webhooks from this `FILE` of 'mc admin config export'")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, list what cannot be carried, and exit with 1 if the import is expected to fail")
 	flags.BoolVar(&o.Verify, "verify", false, "also read every version on both sides, and compare the two")
@@ -127,7 +127,7 @@ func (f *importFlags) check() error {
 }
 
 func (a *app) runImport(ctx context.Context, client *api.Client, f *importFlags, args []string) (err error) {
-	export, err := readIAMExport(f.iam)
+	export, err := a.readIAMExport(f.iam)
 	if err != nil {
 		return err
 	}
@@ -184,20 +184,14 @@ func (a *app) runImport(ctx context.Context, client *api.Client, f *importFlags,
 }
 
 // readIAMExport returns nil if no file was named.
-func readIAMExport(path string) (*minioiam.Export, error) {
-	if path == "" {
-		return nil, nil
+func (a *app) readIAMExport(path string) (export *minioiam.Export, err error) {
+	switch path {
+	case "":
+	case "-":
+		export, err = minioiam.ReadStream(a.io.in)
+	default:
+		export, err = minioiam.Open(path)
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("--iam: %w", err)
-	}
-	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return nil, fmt.Errorf("--iam: %w", err)
-	}
-	export, err := minioiam.Read(file, info.Size())
 	if err != nil {
 		return nil, fmt.Errorf("--iam: %s: %w", path, err)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/csv"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -35,6 +35,9 @@ uploads. Changes take effect within a minute.
 The flags define one rule. For several, use a file with a JSON list like the one --json prints:
 
   [{"id": "logs", "prefix": "log/", "days": 30}, {"version_days": 7, "upload_days": 2}]
+
+The file may also be what 'aws s3api get-bucket-lifecycle-configuration' prints. Rules with
+transitions are refused.
 
 --add adds them to the bucket's rules, and --replace replaces all of those. With neither, they may
 change the numbers of the bucket's rules, but the command fails if a rule or a part of one would go.
@@ -93,7 +96,7 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 	f.Int32Var(&r.VersionDays, "version-days", 0, "delete noncurrent versions `N` days after they were replaced or deleted")
 	f.Int32Var(&r.UploadDays, "upload-days", 0, "abort incomplete multipart uploads after `N` days")
 	f.StringVar(&r.Prefix, "prefix", "", "apply only to keys with this prefix")
-	f.StringVar(&file, "file", "", "`FILE` with a JSON list of rules; - is standard input")
+	f.StringVar(&file, "file", "", "`FILE` with a JSON list of rules, or Amazon's form; - is standard input")
 	f.BoolVar(&add, "add", false, "add to the bucket's rules")
 	f.BoolVar(&replace, "replace", false, "replace all of the bucket's rules")
 	f.BoolVar(&none, "none", false, "remove all rules")
@@ -141,8 +144,8 @@ func (a *app) rulesIn(file string) (rules api.LifecycleRules, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(raw, &rules); err != nil {
-		return nil, cli.Usagef(`%s is not a list of rules, such as [{"prefix": "log/", "days": 30}]: %v`, file, err)
+	if err := unmarshal.JSON(raw, &rules); err != nil {
+		return nil, cli.Usagef(`%s has no valid rules, such as [{"prefix": "log/", "days": 30}] or Amazon's {"Rules": [...]}: %v`, file, err)
 	}
 	return rules, nil
 }

@@ -39,6 +39,8 @@ func TestLifecycleCommand(t *testing.T) {
 	rules(1, "positive", "--days", "-1", "--add")
 	rules(2, "--days", "--prefix", "tmp/")
 	rules(2, "alone", "--none", "--days", "1")
+	keep(`{"Rules": [{"ID": "aws", "Status": "Enabled", "Filter": {"Prefix": "log/"}, "Expiration": {"Days": 9}}]}`)
+	rules(0, "aws  objects after 9 days under log/", "--file", file, "--add")
 	keep(`[{"dayz": 5}]`)
 	rules(2, "dayz", "--file", file)
 	keep(`null`)

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -24,4 +25,15 @@ func TestBucketPolicy(t *testing.T) {
 	}
 	s.ok("bucket", "policy", "box", "--none")
 	s.fails(exitFailure, "has no policy", "bucket", "policy", "box")
+
+	wrapped := `{"Policy": ` + strconv.Quote(document)
+	for rest, want := range map[string]string{`, "Statement": []}`: "Statement: unknown field", `, "policy": "{}"}`: "given twice"} {
+		s.Check(os.WriteFile(file, []byte(wrapped+rest), 0o600))
+		s.fails(exitFailure, want, "bucket", "policy", "box", file)
+	}
+	s.Check(os.WriteFile(file, []byte(wrapped+"}"), 0o600))
+	s.ok("bucket", "policy", "box", file)
+	if got := s.ok("bucket", "policy", "box"); got != document+"\n" {
+		t.Errorf("the policy from Amazon's form is %q", got)
+	}
 }

@@ -190,7 +190,7 @@ func (p *page) selection() {
 func (p *page) policy() {
 	t, ctx, before := p.t, p.t.Context(), len(p.said())
 	closed := until(`!document.querySelector("dialog")`)
-	p.do(show("files/photos/"), rows("trip"), press("Settings"), press("Policy…"), write("field-policy", `{"Statement": 1}`), press("Save"), says("dialog .problem", "cannot be a JSON number"),
+	p.do(show("files/photos/"), rows("trip"), press("Settings"), press("Policy…"), write("field-policy", `{"Statement": 1}`), press("Save"), says("dialog .problem", "expected a list, not a number"),
 		chromedp.Clear(chromedp.CSS("#field-policy")), press("Anyone may read public/"), press("One user may read"), press("Nobody may delete"), says("dialog .missing", "access to anyone"))
 	p.forgive(before, "status of 400")
 	p.picture("policy")

@@ -43,7 +43,7 @@ var floors = map[string]int{
 	"internal/peeruser":               0,
 	"internal/progress":               0,
 	"internal/socket":                 0,
-	"internal/strictjson":             0,
+	"internal/unmarshal":              0,
 	"internal/testkit/testrand":       0,
 	"internal/textfile":               0,
 	"internal/sendgate":               0,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/configtext"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -167,7 +168,7 @@ func (d *Document) JSON() []byte {
 func decode(raw []byte) (*Document, error) {
 	d := New()
 	if err := json.Unmarshal(raw, d); err != nil {
-		return nil, invalid("the configuration cannot be read: %v", err)
+		return nil, invalid("the configuration cannot be read: %v", unmarshal.Explain(err))
 	}
 	return d, checkFormat(d.Format)
 }

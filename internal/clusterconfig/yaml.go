@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 )
 
 // YAML is converted from and to JSON, so that it has the names and the rules of the REST API.
@@ -87,7 +87,9 @@ func Parse(raw []byte, k *Key) (*Document, error) {
 		return nil, err
 	}
 	d, err := decodeFields(converted)
-	if err != nil {
+	if wrong, ok := errors.AsType[*unmarshal.Error](err); ok {
+		return nil, invalid("line %d: %v", lineAt(root.Content[0], wrong.Place), wrong)
+	} else if err != nil {
 		return nil, withLines(root, err)
 	}
 	if d.Secrets != "" {
@@ -100,29 +102,30 @@ func Parse(raw []byte, k *Key) (*Document, error) {
 
 func decodeFields(converted []byte) (*Document, error) {
 	d := New()
-	err := strictjson.Unmarshal(converted, d)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return nil, invalid("a value in %s is of the type %s, but must be of the type %s: write numbers without quotes, a unit only for sizes, and quote text that looks like a number",
-			wrong.Field, wrong.Value, wrong.Type.Kind())
-	} else if err != nil {
-		return nil, invalid("%s", strings.TrimPrefix(err.Error(), "json: "))
+	if err := unmarshal.JSON(converted, d); err != nil {
+		return nil, err
 	}
 	return d, d.checkPlaceholders()
 }
 
 func parseYAML(text []byte) (*yaml.Node, error) {
+	if err := textfile.CheckYAMLSpaces(text); err != nil {
+		return nil, err
+	}
 	var root yaml.Node
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	if err := documents.Decode(&root); err == io.EOF {
 		return nil, errors.New("the file is empty")
 	} else if err != nil {
-		return nil, textfile.ExplainYAML(text, err)
+		return nil, err
 	} else if documents.Decode(new(yaml.Node)) != io.EOF {
 		return nil, errors.New("the file has more than one YAML document")
 	}
-	keepAsWritten(&root, false)
+	if err := keepAsWritten(&root, false); err != nil {
+		return nil, err
+	}
 	respell(root.Content[0], reflect.TypeFor[Document](), "")
-	return &root, textfile.CheckYAMLSpaces(text)
+	return &root, nil
 }
 
 func toJSON(root *yaml.Node) ([]byte, error) {
@@ -134,12 +137,18 @@ func toJSON(root *yaml.Node) ([]byte, error) {
 }
 
 // keepAsWritten makes text of the names, and of the values that YAML would change: 2030-01-01, 010, 1e3.
-func keepAsWritten(n *yaml.Node, isName bool) {
+func keepAsWritten(n *yaml.Node, isName bool) error {
+	if isName && n.Kind != yaml.ScalarNode && n.ShortTag() != "!!str" {
+		return fmt.Errorf("line %d: a name must be text: put it in quotes if it has brackets or braces", n.Line)
+	}
 	if tag := n.ShortTag(); n.Kind == yaml.ScalarNode && tag != "!!merge" &&
 		(isName || tag == "!!timestamp" || tag == "!!float" || tag == "!!int" && !decimal.MatchString(n.Value)) {
 		n.Tag = "!!str"
 	}
 	for i, child := range n.Content {
-		keepAsWritten(child, n.Kind == yaml.MappingNode && i%2 == 0)
+		if err := keepAsWritten(child, n.Kind == yaml.MappingNode && i%2 == 0); err != nil {
+			return err
+		}
 	}
+	return nil
 }

@@ -1,16 +1,37 @@
 package clusterconfig
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
 
-// A file is checked after its conversion to JSON, which has no line numbers, and partly by types that
-// decode themselves. So the place of an error is found by experiment: it is the innermost field or item
-// that gives the same message when all its siblings are left out.
+// A file is checked after its conversion to JSON, which has no line numbers. The decoder names the place of
+// its errors. That of an invalid setting is found by experiment: it is the innermost field or item that gives
+// the same message when all its siblings are left out.
+
+// lineAt returns the line of a place below n, or of the alias or merge that leads there.
+func lineAt(n *yaml.Node, place jsontext.Pointer) int {
+	line := n.Line
+	for name := range place.Tokens() {
+		var next *yaml.Node
+		for i, child := range n.Content {
+			if n.Kind == yaml.SequenceNode && strconv.Itoa(i) == name {
+				line, next = child.Line, child
+			} else if n.Kind == yaml.MappingNode && i%2 == 0 && child.Value == name {
+				line, next = child.Line, n.Content[i+1]
+			}
+		}
+		if n = next; n == nil {
+			break
+		}
+	}
+	return line
+}
 
 // maxLocated bounds the errors that get a line number, since each takes some passes over the file.
 const maxLocated = 20

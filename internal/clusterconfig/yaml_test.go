@@ -73,21 +73,21 @@ func TestBadFileNamesTheCause(t *testing.T) {
 	must(t, err)
 	for _, c := range [][2]string{
 		{"", "empty"}, {"users: {}", "format: 1"}, {"format: 2\nnew: 1", "format 2"}, {head + "---\n" + head, "more than one"},
-		{head + "user: {}", `unknown field "user"`}, {head + "users: {}\nUsers: {}", "twice"}, {head + "users: {a: {}, a: {}}", "already defined"},
+		{head + "user: {}", "line 2: user: unknown field"}, {head + "users: {}\nUsers: {}", "twice"}, {head + "users: {a: {}, a: {}}", "already defined"},
 		{head + "users: {root: {}}", "root's credentials"}, {head + "users: {a: {grants: {b: admin}}}", `"admin"`},
 		{head + "users: {a: {keys: {KEY: 1234-5678}}, b: {keys: {KEY: 1234-5678}}}", "both"},
 		{head + "buckets: {Photos: {}}", "capital"}, {head + "buckets: {abc: {quota: {bytes: 010}}}", "bytes"},
 		{head + "buckets: {abc: {lifecycle: [{prefix: , days: 1}]}}", "null"}, {head + "buckets: {abc: {cors: [{origins: [a]}]}}", "AllowedMethod"},
 		{head + "users: {a: {keys: {KEY: (not\u00a0shown)}}}", "placeholder"}, {head + "users: {a: {keys: {KEY: <redacted>}}}", "placeholder"},
-		{head + "users:\n\tana: {}", "line 3 is indented with a tab"},
+		{head + "users:\n\tana: {}", "line 3: found character that cannot start any token"},
 		{head + "users:\n  \u00a0ana: {}", "line 3 has a no-break space"},
 		{"format:\u00a01\nusers: {}", "line 1 has a no-break space"},
-		{head + "buckets:\n  abc:\n    policy: |\n      {\n      \t\u00a0}\n\tdef: {}", "line 7 is indented with a tab"},
-		{head + "users:\n  quota: {}\n  ana:\n    grants: {}\n    quota: {}", `line 6: unknown field "quota"`},
-		{head + "buckets:\n  abc:\n    quota:\n      files: 1\n      bytes: 1X", "line 6: a value"},
-		{head + "buckets:\n  abc:\n    lifecycle:\n    - days: 1\n    - prefix: a\n      dais: 1", "line 7: "},
+		{head + "buckets:\n  abc:\n    policy: |\n      {\n      \t\u00a0}\n\tdef: {}", "found a tab character"},
+		{head + "users:\n  quota: {}\n  ana:\n    grants: {}\n    quota: {}", "line 6: users.ana.quota: unknown field"},
+		{head + "buckets:\n  abc:\n    quota:\n      files: 1\n      bytes: 1X", "line 6: buckets.abc.quota.bytes: expected a whole number, not a string"},
+		{head + "buckets:\n  abc:\n    lifecycle:\n    - days: 1\n    - prefix: a\n      dais: 1", "line 7: buckets.abc.lifecycle[1].dais: unknown field"},
 		{head + "users:\n  root: {}\n  ana:\n    grants:\n      a: read\n      b: admin", "line 7: user ana"},
-		{"```yaml\n" + head + "```", "line 1 is the fence"},
+		{"```yaml\n" + head + "```", "cannot start any token"}, {head + "users: {{name}}", "line 2: a name must be text"},
 		{head + "settings: {hold: false}", "recovery"}, {fixture(t, "secrets-sealed.yaml"), "another key"},
 	} {
 		if _, err := clusterconfig.Parse([]byte(c[0]), other); err == nil || !strings.Contains(err.Error(), c[1]) {

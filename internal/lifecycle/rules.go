@@ -6,6 +6,8 @@ import (
 	"encoding/xml"
 	"strings"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 )
 
 // Attribute is the extended attribute of a bucket's root directory that holds its rules.
@@ -88,7 +90,7 @@ type Abort struct {
 
 // Parse reads and validates a configuration. Its errors wrap an *Error.
 func Parse(raw []byte) (l Configuration, err error) {
-	if err := xml.Unmarshal(raw, &l); err != nil {
+	if err := unmarshal.XML(raw, &l); err != nil {
 		return l, fail(codeMalformedXML, "%v", err)
 	}
 	if l.XMLName.Local != Name().Local {

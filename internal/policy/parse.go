@@ -2,15 +2,13 @@ package policy
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
-	"github.com/skshohagmiah/bucketdb/internal/strictjson"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -108,11 +106,7 @@ func statementsOf(raw []byte) ([]json.RawMessage, error) {
 	if len(raw) > MaxSize {
 		return nil, invalid("the policy has %d bytes; up to %d are allowed", len(raw), MaxSize)
 	}
-	if err := strictjson.Unique(raw); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			before := raw[:min(max(int(syntax.Offset)-1, 0), len(raw))]
-			return nil, invalid("the policy is not valid JSON: line %d: %w", 1+bytes.Count(before, []byte("\n")), err)
-		}
+	if err := unmarshal.UniqueNames(raw); err != nil {
 		return nil, invalid("the policy is not valid JSON: %w", err)
 	}
 	var w written
@@ -128,8 +122,8 @@ func statementsOf(raw []byte) ([]json.RawMessage, error) {
 	var list []json.RawMessage
 	if one := bytes.TrimSpace(w.Statement); len(one) > 0 && one[0] == '{' {
 		list = []json.RawMessage{one}
-	} else if err := strictly(w.Statement, &list); err != nil {
-		return nil, err
+	} else if err := unmarshal.JSON(w.Statement, &list); err != nil {
+		return nil, invalid("the policy is malformed: Statement: %w", err)
 	}
 	if len(list) == 0 {
 		return nil, invalid("the policy has no Statement")
@@ -139,14 +133,22 @@ func statementsOf(raw []byte) ([]json.RawMessage, error) {
 
 // strictly reads one value of JSON, all of whose names have to be known.
 func strictly(raw []byte, out any) error {
-	err := strictjson.Unmarshal(raw, out)
-	if err == nil || object.IsKind(err, object.KindInvalid) {
-		return err
+	if err := unmarshal.JSON(raw, out); err != nil {
+		return invalid("the policy is malformed: %w", err)
 	}
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return invalid("the policy is malformed: %s cannot be a JSON %s", cmp.Or(wrong.Field, "a policy or statement"), wrong.Value)
+	return nil
+}
+
+// Unwrap returns the policy in the output of 'aws s3api get-bucket-policy', which is {"Policy": "TEXT"}.
+// Any other document is returned as it is.
+func Unwrap(raw []byte) ([]byte, error) {
+	var probe struct{ Policy json.RawMessage }
+	if json.Unmarshal(raw, &probe) != nil || probe.Policy == nil {
+		return raw, nil
 	}
-	return invalid("the policy is malformed: %w", err)
+	var wrapped struct{ Policy string }
+	err := strictly(raw, &wrapped)
+	return []byte(wrapped.Policy), err
 }
 
 // read decodes a statement, and returns its effect, actions and resources as they are written.

@@ -10,7 +10,7 @@ func TestParseErrorsLocateTheMistake(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\n\"Statement\": [\n{},]\n}":   "line 3",
 		"":                               "line 1",
-		`{"Statement": [{"Effect": 1}]}`: "Effect cannot be a JSON number",
+		`{"Statement": [{"Effect": 1}]}`: "Effect: expected a string, not a number",
 	} {
 		if _, err := Parse([]byte(text), ""); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)

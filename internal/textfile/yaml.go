@@ -15,7 +15,6 @@ var (
 	// misplacedSpace finds one in the indentation, or next to the colon of a name.
 	misplacedSpace = regexp.MustCompile(`^[ \t-]*` + oddSpace + `|^[^"'#:]*(?:` + oddSpace + ` *:|: *` + oddSpace + `)`)
 	outerSpace     = regexp.MustCompile(`^(?: *` + oddSpace + ` *)+|(?: *` + oddSpace + ` *)+$`)
-	indentingTab   = regexp.MustCompile(`^[ -]*\t`)
 	opensBlock     = regexp.MustCompile(`[:-] +[|>][-+0-9]*\s*(#.*)?$`)
 	lineEnd        = regexp.MustCompile(`\r\n?|\n`)
 )
@@ -46,25 +45,6 @@ func CheckUTF8(text []byte) error {
 		}
 	}
 	return nil
-}
-
-// ExplainYAML replaces an error of the YAML parser if its cause is a character that editors do not show,
-// or the fence around text that was pasted.
-func ExplainYAML(text []byte, err error) error {
-	if err := cmp.Or(CheckUTF8(text), CheckYAMLSpaces(text)); err != nil {
-		return err
-	}
-	var first int // the parser names the line of the cause, an earlier one, or none
-	_, _ = fmt.Sscanf(err.Error(), "yaml: line %d", &first)
-	for i, line := range structuralLines(text) {
-		if strings.HasPrefix(line, "```") {
-			return fmt.Errorf("line %d is the fence of a Markdown code block: remove it", i+1)
-		}
-		if i+1 >= first && indentingTab.MatchString(line) {
-			return fmt.Errorf("line %d is indented with a tab, which YAML does not allow: use spaces", i+1)
-		}
-	}
-	return err
 }
 
 // structuralLines splits YAML into lines, and empties those of block scalars, which may hold any text.

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/group"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -139,7 +140,7 @@ func decode(b []byte, what string, into any, version *int) error {
 		return object.Errorf(object.KindInvalid, "a %s of %d bytes is invalid", what, len(b))
 	}
 	if err := json.Unmarshal(b, into); err != nil {
-		return object.Errorf(object.KindInvalid, "this is not a recovery %s: %w", what, err)
+		return object.Errorf(object.KindInvalid, "this is not a recovery %s: %w", what, unmarshal.Explain(err))
 	}
 	switch {
 	case *version > format:

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -160,7 +161,7 @@ func (i *Inode) UnmarshalJSON(b []byte) error {
 	var w *Record
 	err := json.Unmarshal(b, &w)
 	i.Inode = w.Inode()
-	return err
+	return unmarshal.Explain(err)
 }
 
 // Inode is the inverse of Inode.Record.

@@ -3,12 +3,11 @@ package api
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
-	"io"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/strictjson"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 )
 
 // LifecycleRule deletes expired data in the background. It applies to the objects that match all of
@@ -40,21 +39,20 @@ type LifecycleRule struct {
 // misspelled, null or duplicate field could make a rule delete more than was intended.
 type LifecycleRules []LifecycleRule
 
-// UnmarshalJSON refuses unknown, null and duplicate fields.
+// UnmarshalJSON reads a list of rules, or Amazon's form {"Rules": [...]}, which
+// 'aws s3api get-bucket-lifecycle-configuration' prints. It refuses unknown, null and duplicate fields.
 func (l *LifecycleRules) UnmarshalJSON(raw []byte) error {
-	if err := strictjson.Unmarshal(raw, (*[]LifecycleRule)(l)); err != nil {
-		return err
-	}
-	for d := json.NewDecoder(bytes.NewReader(raw)); ; {
-		token, err := d.Token()
-		if err == io.EOF {
-			return nil
-		} else if err != nil {
-			return err
-		} else if token == nil {
-			return errors.New("null is not allowed here: omit the field")
+	for d := jsontext.NewDecoder(bytes.NewReader(raw)); ; {
+		if token, err := d.ReadToken(); err != nil {
+			break // the decoder below reports any error but the end
+		} else if token.Kind() == 'n' {
+			return &unmarshal.Error{Place: d.StackPointer(), Err: errors.New("null is not allowed here: omit the field")}
 		}
 	}
+	if jsontext.Value(raw).Kind() == '{' {
+		return l.readAmazonForm(raw)
+	}
+	return unmarshal.JSON(raw, (*[]LifecycleRule)(l))
 }
 
 // SetLifecycle replaces all lifecycle rules of a bucket. It fails with KindInvalid if a rule is

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/skshohagmiah/bucketdb/internal/strictjson"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -37,13 +37,13 @@ func (n *Name) UnmarshalJSON(b []byte) error {
 	if text, ok := unescapedString(b); ok {
 		s = text
 	} else if len(b) > 0 && b[0] == '{' {
-		err = strictjson.Unmarshal(b, &r)
+		err = unmarshal.JSON(b, &r)
 		s = string(r.Base64)
 	} else {
 		err = json.Unmarshal(b, &s)
 	}
 	if err != nil {
-		return object.Errorf(object.KindInvalid, `a name must be a string or {"base64": "..."}: %w`, err)
+		return object.Errorf(object.KindInvalid, `a name must be a string or {"base64": "..."}: %w`, unmarshal.Explain(err))
 	}
 	*n = Name(s)
 	return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -352,7 +353,7 @@ func readAnswer(resp *http.Response) ([]byte, error) {
 // decodeAnswer reads an answer's JSON into out.
 func decodeAnswer(raw []byte, out any) error {
 	if err := json.Unmarshal(raw, out); err != nil {
-		return object.Errorf(object.KindInternal, "cannot parse the server's response (is it a bucketdb server of this version?): %w", err)
+		return object.Errorf(object.KindInternal, "cannot parse the server's response (is it a bucketdb server of this version?): %w", unmarshal.Explain(err))
 	}
 	return nil
 }

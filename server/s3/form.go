@@ -21,7 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/cors"
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/sigv4"
-	"github.com/skshohagmiah/bucketdb/internal/strictjson"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -370,12 +370,12 @@ func parseFormPolicy(document string) (p formPolicy, err error) {
 	if err != nil {
 		return p, malformedForm("it is not valid base64")
 	}
-	if err := strictjson.Unique(raw); err != nil {
+	if err := unmarshal.UniqueNames(raw); err != nil {
 		return p, malformedForm("%v", err)
 	}
 	var in map[string]json.RawMessage // and no struct, which would not mind capitals
 	if err := json.Unmarshal(raw, &in); err != nil {
-		return p, malformedForm("%v", err)
+		return p, malformedForm("%v", unmarshal.Explain(err))
 	}
 	for name := range in {
 		if name != "expiration" && name != "conditions" {

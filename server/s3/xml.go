@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -48,25 +49,27 @@ func (e *elements) Token() (xml.Token, error) {
 	return t, err
 }
 
-func newDecoder(raw []byte) *xml.Decoder {
-	e := &elements{raw: bytes.NewReader(bytes.TrimPrefix(raw, []byte("\uFEFF"))), left: maxElements}
+func newElements(raw []byte) *elements {
+	e := &elements{raw: bytes.NewReader(raw), left: maxElements}
 	e.Decoder = xml.NewDecoder(e)
-	return xml.NewTokenDecoder(e)
+	return e
 }
 
 // decode reads a client's document into the struct that out points to. The root element must have
 // the name root, unless that is "". encoding/xml skips elements that have no field and lets the last
 // of two win; decode refuses both.
 func decode(raw []byte, root string, out any) error {
-	if err := newDecoder(raw).Decode(out); err != nil {
-		return fail(codeMalformedXML, "%v", err)
+	raw = bytes.TrimPrefix(raw, []byte("\uFEFF"))
+	e := newElements(raw)
+	if err := xml.NewTokenDecoder(e).Decode(out); err != nil {
+		return fail(codeMalformedXML, "%v", unmarshal.ExplainXML(err, raw[:e.InputOffset()]))
 	}
 	type level struct {
 		*schema
 		seen map[string]bool
 	}
 	var open []level
-	for d, ended := newDecoder(raw), false; ; {
+	for d, ended := xml.NewTokenDecoder(newElements(raw)), false; ; {
 		token, err := d.Token()
 		if err == io.EOF {
 			return nil

@@ -212,6 +212,9 @@ func (s *Service) putPolicy(c *gin.Context) error {
 		return err
 	}
 	raw, err := s.IO.ReadVerified(c, policy.MaxSize)
+	if err == nil {
+		raw, err = policy.Unwrap(raw)
+	}
 	if err != nil {
 		return err
 	}

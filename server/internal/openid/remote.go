@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/dial"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -266,7 +267,7 @@ func getJSON[T any](ctx context.Context, client *http.Client, address string, he
 		return unusable{fmt.Errorf("%s responded %s", address, resp.Status)}
 	}
 	if err := json.NewDecoder(resp.Body).Decode(out); err != nil {
-		return unusable{fmt.Errorf("unusable response: %w", err)}
+		return unusable{fmt.Errorf("unusable response: %w", unmarshal.Explain(err))}
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
-	"github.com/skshohagmiah/bucketdb/internal/strictjson"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -242,7 +242,7 @@ func (x *IO) ReadJSON(c *gin.Context, out any) error {
 
 // DecodeJSON decodes raw strictly. what names it in the error.
 func DecodeJSON(what string, raw []byte, out any) error {
-	if err := strictjson.Unmarshal(raw, out); err != nil {
+	if err := unmarshal.JSON(raw, out); err != nil {
 		return object.Errorf(object.KindInvalid, "the %s is not the expected JSON: %w", what, err)
 	}
 	return nil

@@ -5,15 +5,20 @@ package minioiam
 
 import (
 	"archive/zip"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"path"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 )
 
-// maxDocument bounds each unpacked document of an export, in bytes.
+// maxDocument bounds each unpacked document of an export, and an archive from a pipe, in bytes.
 const maxDocument = 64 << 20
 
 // Export is the content of an export. Its maps are by name or by access key.
@@ -63,8 +68,39 @@ func Read(r io.ReaderAt, size int64) (*Export, error) {
 	return readFrom(archive)
 }
 
+// ReadStream is Read for a pipe.
+func ReadStream(r io.Reader) (*Export, error) {
+	raw, err := readBounded(r)
+	if err != nil {
+		return nil, err
+	}
+	return Read(bytes.NewReader(raw), int64(len(raw)))
+}
+
+// Open reads the export at a path: an archive, a pipe, the directory into which the archive was unpacked, or
+// the iam-assets in that.
+func Open(name string) (*Export, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	switch info, err := f.Stat(); {
+	case err != nil:
+		return nil, err
+	case info.IsDir():
+		return readFrom(os.DirFS(name))
+	case info.Mode().IsRegular():
+		return Read(f, info.Size())
+	}
+	return ReadStream(f)
+}
+
 func readFrom(archive fs.FS) (*Export, error) {
-	e := &Export{}
+	e, dir := &Export{}, "iam-assets"
+	if _, err := fs.Stat(archive, dir); errors.Is(err, fs.ErrNotExist) {
+		dir = "."
+	}
 	// An export without one of the required documents could lack a Deny.
 	for _, d := range []struct {
 		name     string
@@ -79,7 +115,7 @@ func readFrom(archive fs.FS) (*Export, error) {
 		{"group_mappings.json", &e.groupPolicies, false},
 		{"stsuser_mappings.json", &e.externalPolicies, true},
 	} {
-		name := "iam-assets/" + d.name
+		name := path.Join(dir, d.name)
 		switch err := readDocument(archive, name, d.into); {
 		case errors.Is(err, fs.ErrNotExist) && d.optional:
 		case errors.Is(err, fs.ErrNotExist):
@@ -97,16 +133,21 @@ func readDocument(archive fs.FS, name string, into any) error {
 		return err
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, maxDocument+1))
-	switch {
-	case err != nil:
+	raw, err := readBounded(f)
+	if err != nil {
 		return err
-	case len(raw) > maxDocument:
-		return fmt.Errorf("it is larger than %d MiB", maxDocument>>20)
 	}
 	err = json.Unmarshal(raw, into)
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return fmt.Errorf("it is not valid JSON at byte %d", syntax.Offset)
 	}
-	return err
+	return unmarshal.Explain(err)
+}
+
+func readBounded(r io.Reader) ([]byte, error) {
+	raw, err := io.ReadAll(io.LimitReader(r, maxDocument+1))
+	if len(raw) > maxDocument {
+		return nil, fmt.Errorf("it is larger than %d MiB", maxDocument>>20)
+	}
+	return raw, err
 }

@@ -1,7 +1,6 @@
 package minioiam
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/policy"
-	"github.com/skshohagmiah/bucketdb/internal/strictjson"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 )
 
 const arnS3 = "arn:aws:s3:::"
@@ -106,12 +105,10 @@ func parsePolicy(name string, raw []byte) ([]*statement, error) {
 }
 
 func decodeStrictly(raw []byte, into any) error {
-	if err := strictjson.Unique(raw); err != nil {
+	if err := unmarshal.UniqueNames(raw); err != nil {
 		return err
 	}
-	d := json.NewDecoder(bytes.NewReader(raw))
-	d.DisallowUnknownFields()
-	return d.Decode(into)
+	return unmarshal.JSON(raw, into)
 }
 
 // rule is what a statement says about one bucket, in terms that BucketDB has.

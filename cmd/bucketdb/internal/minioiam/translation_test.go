@@ -1,11 +1,15 @@
 package minioiam
 
 import (
+	"archive/zip"
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -190,6 +194,7 @@ func TestBadExportIsRefused(t *testing.T) {
 	for want, change := range map[string]func(fstest.MapFS){
 		"lacks iam-assets/groups.json":     func(files fstest.MapFS) { delete(files, "iam-assets/groups.json") },
 		"users.json: it is not valid JSON": func(files fstest.MapFS) { files["iam-assets/users.json"].Data = []byte(`{"a":`) },
+		"a.secretKey: expected a string":   func(files fstest.MapFS) { files["iam-assets/users.json"].Data = []byte(`{"a":{"secretKey":1}}`) },
 		"larger than 64 MiB":               func(files fstest.MapFS) { files["iam-assets/users.json"].Data = make([]byte, maxDocument+1) },
 	} {
 		files := exportWith("", "")
@@ -252,4 +257,26 @@ func FuzzTranslationIsNoWider(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestExportIsReadPackedUnpackedAndPiped(t *testing.T) {
+	files, dir := exportWith("", ""), t.TempDir()
+	want, err := readFrom(files)
+	var packed bytes.Buffer
+	archive := zip.NewWriter(&packed)
+	err = errors.Join(err, archive.AddFS(files), archive.Close(), os.CopyFS(dir, files))
+	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "iam.zip"), packed.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"iam.zip", ".", "iam-assets"} {
+		if got, err := Open(filepath.Join(dir, name)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+	if got, err := ReadStream(&packed); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("from a pipe: %+v, %v", got, err)
+	}
+	if _, err := Open(t.TempDir()); err == nil || !strings.Contains(err.Error(), "lacks policies.json") {
+		t.Errorf("an empty directory: %v", err)
+	}
 }

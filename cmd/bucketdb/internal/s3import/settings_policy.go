@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/minioiam"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/policy"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 )
 
 // This file carries a bucket's policy, statement by statement. It never admits more than the source's does.
@@ -151,7 +152,7 @@ func statementsOf(text string) ([]json.RawMessage, error) {
 		err = json.Compact(&compact, p.Statement)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("it is not a policy: %w", err)
+		return nil, fmt.Errorf("it is not a policy: %w", unmarshal.Explain(err))
 	}
 	var list []json.RawMessage
 	if json.Unmarshal(compact.Bytes(), &list) != nil {

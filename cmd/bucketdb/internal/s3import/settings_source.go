@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/cors"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/policy"
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -119,7 +120,7 @@ func isNoSetting(body []byte) bool {
 	var listing struct {
 		XMLName xml.Name `xml:"ListBucketResult"`
 	}
-	return strings.TrimSpace(string(body)) == "" || xml.Unmarshal(body, &listing) == nil
+	return strings.TrimSpace(string(body)) == "" || unmarshal.XML(body, &listing) == nil
 }
 
 func (s *sourceSettings) lack(name, format string, args ...any) {
@@ -136,7 +137,7 @@ func parseVersioning(s *sourceSettings, d document) error {
 		Status, MfaDelete string
 		ExcludedPrefixes  []struct{ Prefix string }
 	}
-	if err := xml.Unmarshal(d.body, &c); err != nil {
+	if err := unmarshal.XML(d.body, &c); err != nil {
 		return err
 	}
 	s.server = d.server
@@ -162,7 +163,7 @@ func parseObjectLock(s *sourceSettings, d document) error {
 		ObjectLockEnabled string
 		Default           api.ObjectLock `xml:"Rule>DefaultRetention"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	if c.Default.Mode = strings.ToLower(c.Default.Mode); err == nil && c.ObjectLockEnabled == "Enabled" {
 		s.ObjectLock = &c.Default
 	}
@@ -174,7 +175,7 @@ func parseEncryption(s *sourceSettings, d document) error {
 		XMLName    xml.Name `xml:"ServerSideEncryptionConfiguration"`
 		Algorithms []string `xml:"Rule>ApplyServerSideEncryptionByDefault>SSEAlgorithm"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	if s.Encryption = len(c.Algorithms) > 0; s.Encryption && c.Algorithms[0] != "AES256" {
 		s.warn("encryption", "it uses the cluster's key in place of the KMS, and clients that ask for aws:kms are refused")
 	}
@@ -183,7 +184,7 @@ func parseEncryption(s *sourceSettings, d document) error {
 
 func parseQuota(s *sourceSettings, d document) error {
 	var q struct{ Quota, Size int64 } // releases of MinIO differ in which they set
-	err := json.Unmarshal(d.body, &q)
+	err := unmarshal.Explain(json.Unmarshal(d.body, &q))
 	s.Quota.Bytes = max(q.Quota, q.Size, 0)
 	return err
 }
@@ -196,7 +197,7 @@ func parseLifecycle(s *sourceSettings, d document) error {
 			Text string `xml:",innerxml"`
 		} `xml:"Rule"`
 	}
-	if err := xml.Unmarshal(d.body, &c); err != nil {
+	if err := unmarshal.XML(d.body, &c); err != nil {
 		return err
 	}
 	for _, r := range c.Rules {
@@ -221,7 +222,7 @@ func parseNotifications(s *sourceSettings, d document) error {
 		XMLName xml.Name       `xml:"NotificationConfiguration"`
 		Targets []notification `xml:",any"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	s.notifications = c.Targets
 	return err
 }
@@ -231,7 +232,7 @@ func parseBlock(s *sourceSettings, d document) error {
 		XMLName xml.Name `xml:"PublicAccessBlockConfiguration"`
 		bucketsettings.Block
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	s.PublicAccessBlock = &c.Block
 	return err
 }
@@ -241,7 +242,7 @@ func parseOwnership(s *sourceSettings, d document) error {
 		XMLName   xml.Name `xml:"OwnershipControls"`
 		Ownership string   `xml:"Rule>ObjectOwnership"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	s.Ownership = c.Ownership
 	return err
 }
@@ -255,7 +256,7 @@ func parseACL(s *sourceSettings, d document) error {
 			Permission string
 		} `xml:"AccessControlList>Grant"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	s.owner = c.Owner
 	for _, g := range c.Grants {
 		switch who := g.Grantee.ID + g.Grantee.URI + g.Grantee.EmailAddress; who {
@@ -274,7 +275,7 @@ func parseCORS(s *sourceSettings, d document) error {
 		XMLName xml.Name    `xml:"CORSConfiguration"`
 		Rules   []cors.Rule `xml:"CORSRule"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	s.CORS = c.Rules
 	return err
 }
@@ -284,7 +285,7 @@ func parseTags(s *sourceSettings, d document) error {
 		XMLName xml.Name                      `xml:"Tagging"`
 		Tags    []struct{ Key, Value string } `xml:"TagSet>Tag"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	s.Tags = map[string]string{}
 	for _, t := range c.Tags {
 		s.Tags[t.Key] = t.Value
@@ -297,7 +298,7 @@ func parseLocation(s *sourceSettings, d document) error {
 		XMLName xml.Name `xml:"LocationConstraint"`
 		Region  string   `xml:",chardata"`
 	}
-	err := xml.Unmarshal(d.body, &c)
+	err := unmarshal.XML(d.body, &c)
 	s.Location = strings.TrimSpace(c.Region)
 	return err
 }
@@ -309,7 +310,7 @@ func unsupported(name, element, instead string) func(*sourceSettings, document) 
 		var c struct {
 			Children []child `xml:",any"`
 		}
-		err := xml.Unmarshal(d.body, &c)
+		err := unmarshal.XML(d.body, &c)
 		if slices.ContainsFunc(c.Children, func(c child) bool { return element == "" || c.XMLName.Local == element }) {
 			s.lack(name, "it cannot be carried: %s", instead)
 		}

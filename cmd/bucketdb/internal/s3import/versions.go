@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/unmarshal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -104,7 +105,7 @@ func (s *Source) versionPage(ctx context.Context, query url.Values) (list []vers
 		return nil, nil, err
 	}
 	var page versionPage
-	if err := xml.Unmarshal(d.body, &page); err != nil {
+	if err := unmarshal.XML(d.body, &page); err != nil {
 		return nil, nil, fmt.Errorf("the response is not a listing of versions: %w", err)
 	}
 	decode := func(key string) (string, error) { return key, nil }
