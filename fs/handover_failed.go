@@ -105,7 +105,8 @@ func removeFailed(ctx context.Context, o Options) (err error) {
 		return object.Errorf(object.KindBusy, "the mount on %s has failed, and these processes still use it: %s; stop them, since they would find outdated files on a new mount, or use --force", o.Dir, users)
 	}
 	// A call that is just failing keeps the mount busy for a moment.
-	for pause := 5 * time.Millisecond; pause < time.Second && ctx.Err() == nil; pause *= 2 {
+	pauses := wait.Doubling(5*time.Millisecond, time.Second, 0)
+	for pause := pauses.NextBackOff(); pause < pauses.MaxInterval && ctx.Err() == nil; pause = pauses.NextBackOff() {
 		if err = device.Unmount(o.Dir); err == nil {
 			o.Logger.Warn("removed a mount that had failed; its log names the changes that may be lost", "dir", o.Dir)
 			return nil

@@ -25,6 +25,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
 	"github.com/skshohagmiah/bucketdb/internal/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/keeper"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -273,7 +274,8 @@ func (s *Server) flushAndUnmount() error {
 // unmount unmounts this mount, and never a guard beneath it or a later one. It tries for a moment, since
 // a file may still count as open after its close.
 func (s *Server) unmount() (err error) {
-	for pause := 5 * time.Millisecond; pause < 100*time.Millisecond; pause *= 2 {
+	pauses := wait.Doubling(5*time.Millisecond, 100*time.Millisecond, 0)
+	for pause := pauses.NextBackOff(); pause < pauses.MaxInterval; pause = pauses.NextBackOff() {
 		if top, _ := connectionOf(s.dir); top == s.connection {
 			err = device.Unmount(s.dir)
 		} else if err = nil; !s.fs.opts.Guarded && !s.fs.conn.HasEnded() {

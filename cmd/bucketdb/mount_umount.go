@@ -98,8 +98,8 @@ var errMountDied = errors.New("the mount had died")
 // unmountWhenIdle is flushAndUnmount, tried again for a moment while the mount is busy. Programs that
 // walk all mounts keep one busy for that long, and so may the mount's own replay for --notify.
 func unmountWhenIdle(ctx context.Context, dir string, lazy bool, limit time.Duration) error {
-	for pause := 20 * time.Millisecond; ; pause *= 2 {
-		err := flushAndUnmount(ctx, dir, lazy, limit)
+	for pauses := wait.Doubling(20*time.Millisecond, 2*longestBusyPause, 0); ; {
+		err, pause := flushAndUnmount(ctx, dir, lazy, limit), pauses.NextBackOff()
 		if !errors.Is(err, errMountBusy) || pause > longestBusyPause || wait.Sleep(ctx, pause) != nil {
 			return err
 		}

@@ -40,7 +40,7 @@ var floors = map[string]int{
 	"internal/testkit/isolate":        0,
 	"internal/keeper":                 0,
 	"internal/pace":                   1,
-	"internal/peeruser":               0,
+	"internal/peeruser":               1,
 	"internal/progress":               0,
 	"internal/socket":                 0,
 	"internal/unmarshal":              0,

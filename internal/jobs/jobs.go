@@ -125,7 +125,8 @@ func (r *Runner) Work(ctx context.Context, name string, t Task) {
 }
 
 func (r *Runner) add(j *job, t Task) *task {
-	added := &task{Task: t, runner: r, job: j, changed: wait.NewSignal(), due: time.Now().Add(t.First)}
+	added := &task{Task: t, runner: r, job: j, changed: wait.NewSignal(), due: time.Now().Add(t.First),
+		retries: wait.Doubling(cmp.Or(t.Retry, time.Minute), cmp.Or(t.MaxRetry, t.Every), 0)}
 	j.tasks[added] = true
 	return added
 }

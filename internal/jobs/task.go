@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cenkalti/backoff/v7"
+
 	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -35,7 +37,7 @@ type task struct {
 	cancel             context.CancelFunc // nil between runs
 	watch              *progress.Watch    // of the current run
 	requests, served   int
-	backoff            time.Duration
+	retries            *backoff.ExponentialBackOff // the pauses after failures
 	failures           series
 }
 
@@ -135,7 +137,8 @@ func (t *task) begin(cancel context.CancelFunc, watch *progress.Watch) *run {
 	var reason string
 	now := time.Now()
 	if t.suspended, reason = t.suspension(); t.suspended != "" {
-		t.due, t.backoff, t.failures = now.Add(Aligned(min(t.Every, time.Minute))), 0, series{}
+		t.due, t.failures = now.Add(Aligned(min(t.Every, time.Minute))), series{}
+		t.retries.Reset()
 		if t.runner.pauses != nil { // or the node is still starting
 			t.serve(t.requests, reason)
 		}
@@ -157,10 +160,11 @@ func (t *task) end(info *run, next time.Duration, err error) (report bool) {
 	history.Seconds += took.Seconds()
 	switch {
 	case errors.Is(err, ErrSkipped):
-		t.backoff = 0
+		t.retries.Reset()
 	case err == nil:
 		report = f.last.Sub(f.first) >= logEvery
-		t.backoff, t.failures = 0, series{}
+		t.failures = series{}
+		t.retries.Reset()
 		history.Runs++
 		history.LastSuccess = now
 		t.succeeded = now
@@ -170,7 +174,7 @@ func (t *task) end(info *run, next time.Duration, err error) (report bool) {
 		if report = now.Sub(f.logged) >= logEvery; report {
 			f.logged = now
 		}
-		t.backoff = min(max(2*t.backoff, cmp.Or(t.Retry, time.Minute)), cmp.Or(t.MaxRetry, t.Every))
+		next = cmp.Or(next, t.retries.NextBackOff())
 		history.Runs++
 		history.Failures++
 		history.LastError, history.LastErrorAt = f.text, now
@@ -181,7 +185,7 @@ func (t *task) end(info *run, next time.Duration, err error) (report bool) {
 		rest = t.Rest(took)
 	}
 	t.started, t.cancel = time.Time{}, nil
-	t.due, t.restUntil = now.Add(max(cmp.Or(next, t.backoff, t.Every), rest)), now.Add(rest)
+	t.due, t.restUntil = now.Add(max(cmp.Or(next, t.Every), rest)), now.Add(rest)
 	if t.requests > info.requests {
 		t.due = now
 	}

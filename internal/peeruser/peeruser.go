@@ -14,6 +14,8 @@ import (
 	"net/netip"
 	"os"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
 // ErrBusy is in the error of a check that failed for lack of descriptors or memory. It says nothing
@@ -62,15 +64,13 @@ func CheckAddresses(local, remote string) error {
 // once its server has accepted it, so this waits for that until ctx ends.
 func CheckDialed(ctx context.Context, c net.Conn) error {
 	const firstPause, longestPause = 50 * time.Microsecond, 20 * time.Millisecond
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for pauses := wait.Doubling(firstPause, longestPause, 0); ; {
 		err := Check(c)
 		if !errors.Is(err, errNotAccepted) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", err, ctx.Err())
-		case <-time.After(pause):
+		if ended := wait.Sleep(ctx, pauses.NextBackOff()); ended != nil {
+			return fmt.Errorf("%w: %w", err, ended)
 		}
 	}
 }

@@ -1,14 +1,22 @@
-// Package wait has what background loops and retries share: a sleep that a context ends, a wake-up
-// that never blocks, and locks that may be held while waiting.
+// Package wait has what background loops and retries share: a sleep that a context ends, growing
+// delays, a wake-up that never blocks, and locks that may be held while waiting.
 package wait
 
 import (
 	"context"
 	"time"
+
+	"github.com/cenkalti/backoff/v7"
 )
 
 // Sleep waits for d. It returns ctx's error if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) error { return Signal(nil).Sleep(ctx, d) }
+
+// Doubling returns delays that double from first up to most. Each is moved at random by up to the share
+// jitter of itself, so with 0 they are the same in every run.
+func Doubling(first, most time.Duration, jitter float64) *backoff.ExponentialBackOff {
+	return &backoff.ExponentialBackOff{InitialInterval: first, MaxInterval: most, Multiplier: 2, RandomizationFactor: jitter}
+}
 
 // A Signal wakes one goroutine. Wake-ups that arrive while it is busy collapse into one.
 type Signal chan struct{}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -113,7 +112,7 @@ func (s *Steward) registerHere(ctx context.Context) (*joinAnswer, error) {
 // persist tries until it succeeds, ctx ends, or the error is final.
 func (s *Steward) persist(ctx context.Context, try func() (*joinAnswer, error)) (*joinAnswer, error) {
 	var why error // of the last try that ctx did not cut short
-	for pause := joinPause; ; pause = min(2*pause, joinPauseMost) {
+	for pauses := wait.Doubling(joinPause, joinPauseMost, 0.5); ; {
 		a, err := try()
 		if err == nil || final(err) {
 			s.complain.outcome("join", "", nil)
@@ -127,7 +126,7 @@ func (s *Steward) persist(ctx context.Context, try func() (*joinAnswer, error)) 
 			s.complain.outcome("join", "this node has not registered with its cluster yet; retrying. "+advice(err), err)
 			s.cfg.Waiting("it has not registered with its cluster yet, and is retrying. "+advice(err), err)
 		}
-		if wait.Sleep(ctx, pause/2+rand.N(pause)) != nil {
+		if wait.Sleep(ctx, pauses.NextBackOff()) != nil {
 			return nil, object.Errorf(object.KindOf(ctx.Err()), "this node has not registered with its cluster yet: %w", errors.Join(ctx.Err(), why))
 		}
 	}

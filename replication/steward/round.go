@@ -26,7 +26,7 @@ const (
 
 // loop runs rounds until the steward is closed.
 func (s *Steward) loop() {
-	pause := s.cfg.Pause
+	idle := wait.Doubling(2*s.cfg.Pause, s.cfg.Tick, 0)
 	var led bool
 	for {
 		began := s.cfg.now()
@@ -36,10 +36,11 @@ func (s *Steward) loop() {
 			s.complain.warn("round", "cannot read the cluster's state; replicas are not reconciled until it can be read", err)
 		}
 		// A shortest pause after what woke us; without that, longer and longer ones.
+		pause := s.cfg.Pause
 		if busy {
-			pause = s.cfg.Pause
+			idle.Reset()
 		} else {
-			pause = min(2*pause, s.cfg.Tick)
+			pause = idle.NextBackOff()
 		}
 		if wait.Sleep(s.ctx, s.cfg.Pause-s.cfg.now().Sub(began)) != nil || s.wake.Sleep(s.ctx, pause-s.cfg.Pause) != nil || s.ctx.Err() != nil {
 			return

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -135,16 +134,15 @@ func (l *lane) run() {
 func (l *lane) connected() {
 	l.set(laneConnecting, nil, nil)
 	up, warned := time.Now(), false // when it last worked, or was first needed
-	for failures := 0; ; {
-		began := time.Now()
+	for pauses := wait.Doubling(backoffMin, backoffMax, 0.5); ; {
+		began, worked := time.Now(), false
 		link, err := l.dial(l.p.ctx)
 		if err == nil {
 			err = l.serve(link)
-			if failures++; time.Since(began) > laneStable || errors.Is(err, errInterrupted) {
-				failures, up, warned = 0, time.Now(), false
+			if worked = time.Since(began) > laneStable || errors.Is(err, errInterrupted); worked {
+				up, warned = time.Now(), false
+				pauses.Reset()
 			}
-		} else {
-			failures++
 		}
 		idle := l.p.n.clock()-l.used.Load() > int64(laneIdle)
 		if l.role == roleUrgent {
@@ -158,7 +156,7 @@ func (l *lane) connected() {
 		case idle:
 			l.set(laneIdleState, nil, nil)
 			return
-		case failures == 0:
+		case worked:
 			l.set(laneConnecting, nil, err)
 			continue
 		}
@@ -167,14 +165,8 @@ func (l *lane) connected() {
 			warned = true
 			l.p.n.log.Warn("a node cannot be reached", "node", l.p.node, "connection", l.role.String(), "error", err)
 		}
-		l.pause(failures)
+		_ = l.kick.Sleep(l.p.ctx, pauses.NextBackOff()) // or until the peer is seen to live; the loop checks the context
 	}
-}
-
-// pause waits out the backoff, or until the peer is seen to live.
-func (l *lane) pause(failures int) {
-	d := min(backoffMin<<min(failures-1, 8), backoffMax)
-	_ = l.kick.Sleep(l.p.ctx, d/2+rand.N(d)) // the caller checks the context
 }
 
 func (l *lane) dial(ctx context.Context) (*link, error) {

@@ -31,9 +31,9 @@ func (*lookups) end(count *atomic.Int64) { count.Add(-1) }
 func (l *lookups) awaitEarlier(ctx context.Context) error {
 	for range l.active {
 		count := &l.active[(l.phase.Add(1)-1)%2]
-		for pause := time.Millisecond; count.Load() > 0; pause = min(2*pause, time.Second) {
+		for pauses := wait.Doubling(time.Millisecond, time.Second, 0); count.Load() > 0; {
 			progress.Note(ctx) // the listing of a rebuild may last for hours
-			if err := wait.Sleep(ctx, pause); err != nil {
+			if err := wait.Sleep(ctx, pauses.NextBackOff()); err != nil {
 				return err
 			}
 		}

@@ -21,10 +21,10 @@ const deliverRetry, maxDeliverRetry = 250 * time.Millisecond, 4 * time.Second
 
 // Deliver is Flush, repeated for as long as the cluster is away, or until the client ends.
 func (w *Writer) Deliver(fl *File) error {
-	for pause := deliverRetry; ; pause = min(2*pause, maxDeliverRetry) {
+	for pauses := wait.Doubling(deliverRetry, maxDeliverRetry, 0); ; {
 		began := time.Now()
 		err := w.Flush(w.Ops.Context, fl)
-		if !cluster.IsOutage(err) || wait.Sleep(w.Ops.Context, max(deliverRetry, pause-time.Since(began))) != nil {
+		if !cluster.IsOutage(err) || wait.Sleep(w.Ops.Context, max(deliverRetry, pauses.NextBackOff()-time.Since(began))) != nil {
 			return err
 		}
 	}

@@ -73,7 +73,8 @@ func (r *Reader) Warm(ctx context.Context, h *Handle, off, length int64) (int64,
 	}
 	// Write drops the data while the cache is full, or while another process updates its usage.
 	scratch, start := make([]byte, length), time.Now()
-	for pause := time.Duration(0); !r.blocks.Holds(ctx, base, off, scratch); pause = min(2*pause+time.Millisecond, time.Second) {
+	pauses := wait.Doubling(time.Millisecond, time.Second, 0)
+	for pause := time.Duration(0); !r.blocks.Holds(ctx, base, off, scratch); pause = pauses.NextBackOff() {
 		if time.Since(start) > evictionWait || wait.Sleep(ctx, pause) != nil {
 			return 0, warmup.ErrFull
 		}

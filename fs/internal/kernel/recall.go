@@ -26,21 +26,21 @@ func (k *Kernel) recallSoon() {
 func (k *Kernel) runRecalls() {
 	var unverified []object.InodeID
 	var again <-chan time.Time
-	for delay := metacache.ShortTTL; k.Cache.LongTTL(); {
+	for delays := wait.Doubling(metacache.ShortTTL/2, maxRecallDelay, 0); k.Cache.LongTTL(); {
 		select {
 		case <-k.ctx.Done():
 			return
 		case <-k.recallNeeded:
-			unverified, delay = k.expireAll(), metacache.ShortTTL/2
+			unverified = k.expireAll()
+			delays.Reset()
 		case <-again:
-			delay = min(2*delay, maxRecallDelay)
 		}
 		// A verified name keeps its long TTL, so recheck it until events resume.
 		if failed := k.verifyAll(unverified); k.Cache.StreamCurrent.Load() {
 			unverified = failed
 		}
 		if again = nil; len(unverified) > 0 {
-			again = time.After(delay)
+			again = time.After(delays.NextBackOff())
 		}
 	}
 }

@@ -66,7 +66,7 @@ func (p *Partition) acquire(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, min(acquireWait, p.t.o.Period))
 	defer cancel()
 	err := error(object.Errorf(object.KindUnavailable, "no known leader responded"))
-	for attempt := 0; ; attempt++ {
+	for pauses := wait.Doubling(5*time.Millisecond, 160*time.Millisecond, 0); ; {
 		if p.t.o.serial && len(p.turn) > 0 {
 			return err // who has the turn goes on after us
 		}
@@ -87,7 +87,7 @@ func (p *Partition) acquire(ctx context.Context) error {
 				_ = p.t.o.Find(bounded, p.id) // else the next try fails, too
 			}
 			if !p.t.o.serial {
-				pause(bounded, attempt)
+				_ = wait.Sleep(bounded, pauses.NextBackOff()) // checked below
 			}
 		case <-bounded.Done():
 		}
@@ -98,11 +98,6 @@ func (p *Partition) acquire(ctx context.Context) error {
 			return object.Errorf(object.KindUnavailable, "partition %d granted this node no lease; try again, or use another node: %w", p.id, err)
 		}
 	}
-}
-
-// pause waits a moment that grows with the attempts.
-func pause(ctx context.Context, attempt int) {
-	_ = wait.Sleep(ctx, 5*time.Millisecond<<min(attempt, 5)) // the caller checks ctx
 }
 
 // ask asks one node for leases of partitions, and takes those that it gives.

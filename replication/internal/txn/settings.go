@@ -47,7 +47,7 @@ func (co *Coordinator) ConfirmSettingsIn(ctx context.Context, id object.Partitio
 	case <-ctx.Done():
 		return errStaleSettings(ctx.Err())
 	}
-	for pause := time.Millisecond; called >= lease.end.Load(); pause = min(2*pause, member.MapPoll) {
+	for pauses := wait.Doubling(time.Millisecond, member.MapPoll, 0); called >= lease.end.Load(); {
 		began := co.Cluster.Uptime()
 		current, err := co.hasSettings(ctx, p.ID)
 		if err != nil {
@@ -55,7 +55,7 @@ func (co *Coordinator) ConfirmSettingsIn(ctx context.Context, id object.Partitio
 		}
 		if current {
 			lease.extend(int64(began + types.SettingsLease))
-		} else if err := wait.Sleep(ctx, pause); err != nil {
+		} else if err := wait.Sleep(ctx, pauses.NextBackOff()); err != nil {
 			return errStaleSettings(err)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -154,13 +153,13 @@ var errSourceDown = errors.New("the source is throttling or unreachable")
 // with growing pauses, for up to RetryFor.
 func request[In, Out any](ctx context.Context, s *Source, send func(context.Context, *In, ...func(*s3.Options)) (*Out, error), in *In) (*Out, error) {
 	deadline, served := time.Now().Add(s.retryFor), s.served.Load()
-	for failures, pause := 0, firstPause; ; pause = min(2*pause, longestPause) {
+	for failures, pauses := 0, wait.Doubling(firstPause*3/4, longestPause*3/4, 1.0/3); ; { // half of each pause, or more
 		out, err := send(ctx, in)
 		if err == nil {
 			s.served.Add(1)
 			return out, nil
 		}
-		delay := pause/2 + rand.N(pause/2)
+		delay := pauses.NextBackOff()
 		switch {
 		case ctx.Err() != nil:
 			return nil, err

@@ -21,6 +21,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -196,7 +197,7 @@ func (dp *Dispatcher) DeliverTask(p *txn.Partition) jobs.Task {
 // deliverBucket delivers a bucket's events until none is pending or leadership is lost.
 func (dp *Dispatcher) deliverBucket(p *txn.Partition, bucket object.InodeID) {
 	r, requested := round{deferred: map[string]time.Time{}}, false
-	receiver := receiverHealth{dp: dp, box: outboxID{p.ID, bucket}}
+	receiver := receiverHealth{dp: dp, box: outboxID{p.ID, bucket}, pauses: wait.Doubling(minBackoff, maxBackoff, 0)}
 	defer receiver.reset()
 	dp.Jobs.Work(dp.Background.Context(), jobs.Webhooks, jobs.Task{Every: maxBackoff, Retry: minBackoff, OnSuspend: receiver.reset,
 		Step: func(ctx context.Context) (time.Duration, error) {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/cenkalti/backoff/v7"
+
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 )
 
@@ -25,7 +27,7 @@ type receiverHealth struct {
 	dp            *Dispatcher
 	box           outboxID
 	since, logged time.Time // of the failures after the last success
-	backoff       time.Duration
+	pauses        *backoff.ExponentialBackOff
 }
 
 // observe takes the result of a batch, and returns that of the job's step.
@@ -35,11 +37,11 @@ func (h *receiverHealth) observe(ctx context.Context, next time.Duration, err er
 		h.reset()
 	}
 	if !failed || ctx.Err() != nil {
-		h.backoff = 0
+		h.pauses.Reset()
 		return next, err
 	}
 	now := time.Now()
-	h.since, h.backoff = cmp.Or(h.since, now), min(max(2*h.backoff, minBackoff), maxBackoff)
+	h.since = cmp.Or(h.since, now)
 	if now.Sub(h.since) >= jobs.FailingAfter {
 		h.dp.failing.Store(h.box, failure.bucket)
 	}
@@ -48,7 +50,7 @@ func (h *receiverHealth) observe(ctx context.Context, next time.Duration, err er
 		h.dp.Log.Warn("a webhook's receiver failed and will be retried", "bucket", failure.bucket, "err", err)
 	}
 	h.dp.Jobs.ShowError(jobs.Webhooks, err)
-	return cmp.Or(next, h.backoff), nil
+	return cmp.Or(next, h.pauses.NextBackOff()), nil
 }
 
 func (h *receiverHealth) reset() {

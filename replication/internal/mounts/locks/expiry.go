@@ -5,7 +5,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cenkalti/backoff/v7"
+
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -150,8 +153,8 @@ type leases struct {
 	lastSeen map[object.ClientID]time.Duration
 	ended    map[object.ClientID]bool // expired in this term; renewals are refused
 
-	failed int       // consecutive failed rounds of ending sessions
-	retry  time.Time // when the next round may start
+	pauses *backoff.ExponentialBackOff // after failed rounds of ending sessions; nil if the last succeeded
+	retry  time.Time                   // when the next round may start
 }
 
 // enterTerm resets the record if term is newer. If term is older or 0, it changes nothing and
@@ -214,8 +217,10 @@ func (l *leases) expire(term uint64, active []object.ClientID, lease, now time.D
 func (l *leases) backOff() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failed++
-	l.retry = time.Now().Add(min(100*time.Millisecond<<min(l.failed, 10), maxExpiryBackoff))
+	if l.pauses == nil {
+		l.pauses = wait.Doubling(200*time.Millisecond, maxExpiryBackoff, 0)
+	}
+	l.retry = time.Now().Add(l.pauses.NextBackOff())
 }
 
 func (l *leases) due() bool {
@@ -227,5 +232,5 @@ func (l *leases) due() bool {
 func (l *leases) succeeded() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failed, l.retry = 0, time.Time{}
+	l.pauses, l.retry = nil, time.Time{}
 }
