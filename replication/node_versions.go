@@ -90,12 +90,6 @@ func (n *Node) SetLocks(ctx context.Context, bucket string, r Retention) error {
 	return n.buckets.SetLocks(ctx, mutationOf(ctx), bucket, r)
 }
 
-// HasMountRetention reports whether a bucket's default retention covers the files of mounts.
-func (n *Node) HasMountRetention(root object.InodeID) bool {
-	v := n.cluster.Versioning(root)
-	return v != nil && v.MountRetention
-}
-
 // SetMountRetention sets whether a file without a retention gets the bucket's default one when it becomes
 // a noncurrent version. Until then it stays writable, and cannot be deleted by its version ID.
 func (n *Node) SetMountRetention(ctx context.Context, bucket string, on bool) error {

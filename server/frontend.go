@@ -13,11 +13,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
-	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/signin"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Door serves another protocol, such as S3, from the same node. The protocol supplies operations
@@ -147,15 +145,3 @@ func (d *Door) admit(c *gin.Context, h func(*gin.Context) error) error {
 	}
 	return d.s.run(c, h)
 }
-
-// OneRange resolves a Range header that requests one range of an object of size bytes. If asked is
-// false, the header must be ignored; length 0 means that the range is not satisfiable.
-func OneRange(header string, size int64) (offset, length int64, asked bool) {
-	return httpx.OneRange(header, size)
-}
-
-// JudgeRead evaluates the conditions of a read on n: KindPrecondition, KindNotModified or nil.
-func JudgeRead(c replication.Conditions, n *object.Inode) error { return httpx.EvaluateRead(c, n) }
-
-// IfRangeHolds reports whether an If-Range header lets the request's Range apply to n.
-func IfRangeHolds(header string, n *object.Inode) bool { return httpx.IfRangeHolds(header, n) }

@@ -28,18 +28,12 @@ func (d Depth) admits(rest string) bool {
 	return d == AnyDepth || !strings.Contains(rest, "/")
 }
 
-// DeniesAllBelow reports whether a bucket's policy denies the request for every key that begins with r.Key.
-func (p *Policy) DeniesAllBelow(r *Request) bool { return p.DeniesAllAt(r, AnyDepth) }
-
-// DeniesAllAt is DeniesAllBelow for the keys of one depth.
+// DeniesAllAt reports whether a bucket's policy denies the request for every key of a depth that begins with r.Key.
 func (p *Policy) DeniesAllAt(r *Request, d Depth) bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return !s.allow && s.fitsAll(r, "/"+r.Key, d) })
 }
 
-// MayAllowBelow reports whether the session policies may allow the request for some key that begins with r.Key.
-func (l Limits) MayAllowBelow(r *Request) bool { return l.MayAllowAt(r, AnyDepth) }
-
-// MayAllowAt is MayAllowBelow for the keys of one depth.
+// MayAllowAt reports whether the session policies may allow the request for some key of a depth that begins with r.Key.
 func (l Limits) MayAllowAt(r *Request, d Depth) bool { return l.mayAllow(r, r.Bucket+"/"+r.Key, d) }
 
 // MayAllowInSomeBucket reports whether the session policies may allow the request for some name of a bucket.

@@ -211,23 +211,3 @@ func formerOf(g placement.Group, slots []NodeID) (list []placement.Former) {
 	}
 	return list
 }
-
-// LostGroups counts the chunk groups of a layout whose holders are all among lost, and
-// those that have less than some scheme needs to read: data shards, or one copy.
-func (l *Layout) LostGroups(lost []NodeID) (all, some int) {
-	need := 1
-	for _, k := range l.Schemes {
-		need = max(need, k)
-	}
-	gone := func(id NodeID) bool { return slices.Contains(lost, id) }
-	for _, g := range l.Groups {
-		g.Holders = g.Origins()
-		switch n, _, _ := holders(survivors(g, gone), nil); {
-		case n == 0:
-			all++
-		case n < need:
-			some++
-		}
-	}
-	return all, some
-}

@@ -343,15 +343,6 @@ func (v *View) EachCut(bucket object.InodeID, visit func(object.InodeID, CutInfo
 	})
 }
 
-// CoveredBuckets returns the buckets that have a cut or a freeze in the partition.
-func (v *View) CoveredBuckets() (list []object.InodeID, err error) {
-	err = v.snap.Ascend([]byte{keyCover}, []byte{keyCover + 1}, func(k, _ []byte) (bool, error) {
-		list = append(list, object.InodeID(binary.BigEndian.Uint64(k[1:])))
-		return true, nil
-	})
-	return list, err
-}
-
 // Quiesces reports whether op is a recall that a freeze will follow.
 func (op *CutOp) Quiesces() bool { return op.Recall && op.Snapshot.ID != 0 }
 

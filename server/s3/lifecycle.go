@@ -1,17 +1,12 @@
 package s3
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/xml"
 	"errors"
-	"log/slog"
 	"net/http"
 
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
-	"github.com/skshohagmiah/bucketdb/internal/lifecycle/expirer"
-	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/server"
 )
 
 const (
@@ -60,17 +55,3 @@ func lifecycleError(err error) error {
 	}
 	return fail(code(e.Code), "%s", e.Message)
 }
-
-// Expirer deletes objects, versions and uploads when the lifecycle rules of their buckets make them
-// due. A node opened with bucketdb.Config.LifecycleExpiry runs its own and needs no other.
-type Expirer struct{ inner *expirer.Expirer }
-
-// NewExpirer makes an Expirer for a server's node, and adds its metrics to the server's.
-func NewExpirer(s *server.Server, node *replication.Node, logger *slog.Logger) *Expirer {
-	e := expirer.New(node, logger)
-	s.Metrics().MustRegister(e.Metrics()...)
-	return &Expirer{e}
-}
-
-// Run works until ctx ends.
-func (e *Expirer) Run(ctx context.Context) { e.inner.Run(ctx) }

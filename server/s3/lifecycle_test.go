@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle/expirer"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -63,8 +64,8 @@ func TestLifecycle(t *testing.T) {
 		// A clock that is ahead, and somebody who replaces an object when it is about to be judged, and takes the tag off another one.
 		var ahead time.Duration
 		var meanwhile []func() // one runs at each reading of the clock
-		public := NewExpirer(f.s, f.node, slog.New(slog.DiscardHandler))
-		e := public.inner
+		e := expirer.New(f.node, slog.New(slog.DiscardHandler))
+		f.s.Metrics().MustRegister(e.Metrics()...)
 		e.Now = func() time.Time {
 			if len(meanwhile) > 0 {
 				meanwhile[0]()
@@ -114,7 +115,7 @@ func TestLifecycle(t *testing.T) {
 		e.Now = func() time.Time { return time.Now().Add(33 * day) }
 		run, cancel := context.WithCancel(ctx)
 		ended := make(chan struct{})
-		go func() { defer close(ended); public.Run(run) }()
+		go func() { defer close(ended); e.Run(run) }()
 		for deadline := time.Now().Add(time.Minute); slices.Contains(f.keys(), "log/replaced"); time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatal("the worker does not run")
@@ -141,7 +142,7 @@ func TestLifecycleOfVersions(t *testing.T) {
 		set := func(rule string) {
 			f.want(200, "PUT", "/box?lifecycle", lifecycleXML("<Status>Enabled</Status><Filter><Prefix>log/</Prefix></Filter>"+rule))
 		}
-		e := NewExpirer(f.s, f.node, slog.New(slog.DiscardHandler)).inner
+		e := expirer.New(f.node, slog.New(slog.DiscardHandler))
 		days := 0
 		e.Now = func() time.Time { return time.Now().Add(time.Duration(days) * day) }
 		round := func(after int, want ...string) {

@@ -32,7 +32,7 @@ func TestReceiverCanPauseDeliveries(t *testing.T) {
 				w.Header().Set("Retry-After", tc.retryAfter)
 				w.WriteHeader(tc.status)
 			}))
-			c := NewIn(sim.Env(t))
+			c := New(sim.Env(t))
 			defer c.Close()
 			send := func(epoch uint64) (paused bool) {
 				before := requests.Load()

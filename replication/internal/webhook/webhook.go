@@ -125,10 +125,8 @@ type Client struct {
 }
 
 // New makes a client. It follows no redirect: those who may set a URL said where to send to, and whoever answers there may not.
-func New() *Client { return NewIn(inject.Env{}) }
-
-// NewIn is New on the network and the wall clock of env.
-func NewIn(env inject.Env) *Client {
+// It uses the network and the wall clock of env.
+func New(env inject.Env) *Client {
 	t := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: env.Dialer(&net.Dialer{Timeout: timeout}), ForceAttemptHTTP2: true,
 		TLSHandshakeTimeout: timeout, IdleConnTimeout: 90 * time.Second, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns}
 	if env.WallClock == nil {

@@ -59,7 +59,7 @@ func New(d Deps) *Dispatcher {
 	dp := &Dispatcher{Deps: d}
 	env := d.Cluster.Env
 	env.WallClock = func() time.Time { return d.Cluster.Clock.Read().Best }
-	dp.Outboxes.open(webhook.NewIn(env))
+	dp.Outboxes.open(webhook.New(env))
 	return dp
 }
 
