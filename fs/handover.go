@@ -47,7 +47,7 @@ type pinnedBackend interface {
 
 // pinCluster keeps all workers of a mount with one cluster. The origin has only the ID with which a worker
 // began, and nodes that a recovery has given up still respond under that. So the journal overrides
-// every ID that it knows. Another one is newer than the record, which a worker of 0.4.0 does not update.
+// every ID that it knows. Another one is newer than the record.
 func pinCluster(b pinnedBackend, j *journal.Journal) {
 	var record journal.Record
 	for r, v := range journal.Inherited[journal.Cluster](j) {
@@ -70,7 +70,7 @@ func (o Options) fixed() map[string]bool {
 // newOrigin returns what a new mount agrees with the kernel, without the results of mounting.
 func newOrigin(o Options, t client.Target) *journal.Origin {
 	v := &journal.Origin{Version: journal.Version, Generation: uint64(rand.Int32()) + 1,
-		TracksPages: (o.CacheTTL >= metacache.ShortTTL || o.Export) && !o.DirectIO && !t.GetsOnlyNames(),
+		TracksPages: (o.CacheTTL >= metacache.ShortTTL || o.Export) && !o.DirectIO,
 		CachesLinks: kernel.CachesLinks(o.CacheTTL), LongTTL: o.CacheTTL > metacache.ShortTTL,
 		Bucket: o.Bucket, Prefix: o.Prefix, BucketRoot: t.BucketRoot, Root: *t.Root,
 		User: t.User.User, Role: t.User.Role, Required: t.User.Required, Labels: t.User.Labels}
@@ -157,6 +157,9 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 		t.Snapshot = history.Restorer(o.Backend.(history.Source))(old.Snapshot)
 	}
 	if w.Candidate {
+		if err := journal.CheckWorker(w.Files[journalFile]); err != nil {
+			return nil, err
+		}
 		limited, cancel := context.WithTimeout(ctx, min(o.OpTimeout, handoverTimeout))
 		defer cancel()
 		if err := t.Verify(limited); err != nil {
@@ -180,11 +183,6 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	err = w.Prepared(journal.Encode(origin))
 	if withdraw(); err != nil {
 		return nil, err
-	}
-	for _, name := range []string{slotsFile, journalFile} {
-		if err := shm.Restrict(w.Files[name]); err != nil {
-			o.Logger.Warn("cannot restrict the access to the mount's shared memory", "error", err)
-		}
 	}
 	s, err := newServer(o, t, disk, origin, w.Files)
 	if err != nil {

@@ -108,7 +108,7 @@ func (p *progress) dropEnded() {
 	}
 }
 
-// merge replaces the records by the one that release 0.4.0 knows too, while no request runs.
+// merge replaces the records by one that has all grants, while no request runs.
 func (p *progress) merge() (undo func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -39,7 +39,7 @@ func (n *realNode) begin(ctx context.Context, op string) (err error) {
 		markIndeterminate(ctx)
 	}
 	if err == nil && op == "draft" && n.noDrafts.Load() {
-		return &object.Error{Kind: object.KindVersion}
+		return &object.Error{Kind: object.KindNoSpace}
 	}
 	return err
 }

@@ -8,13 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// A mount of the release waits for the lock. Beside 0.3.0, only the last endpoint can fence a worker.
+// A mount of the release waits for the lock.
 func TestHandoverKeepsALockInAHalfUpgradedClusterThatLosesANode(t *testing.T) {
 	need.FUSE(t)
-	old := previousBinary(t)
+	old := releasedBinary(t, released.Latest)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: old, Args: []string{"-partitions", "2"}})
 	upgraded := c.Nodes[2]
 	check(t, upgraded.Stop())
@@ -37,10 +38,10 @@ func TestHandoverKeepsALockInAHalfUpgradedClusterThatLosesANode(t *testing.T) {
 	wantText(t, rival, "xxx")
 }
 
-// The last endpoint might be able to fence, but is away.
+// One endpoint is away.
 func TestWritebackMountOfReleasedNodesWorksAfterACrash(t *testing.T) {
 	n := newNode(t)
-	n.Binary = previousBinary(t)
+	n.Binary = releasedBinary(t, released.Latest)
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
 	away, err := harness.FreeAddress()

@@ -117,34 +117,41 @@ func (f *flatBucket) cpu(call func()) (spent []float64, took time.Duration) {
 	return spent, time.Since(began)
 }
 
-// fill is createInBatches for the bucket's root.
-func (f *flatBucket) fill(keys []string, conditional bool) (created []string) {
+// fill is createInLogs for the bucket's root.
+func (f *flatBucket) fill(keys []string) {
 	ctx := api.WithHolder(f.t.Context(), &api.Holder{ID: fmt.Sprintf("%032x", rand.Uint64())})
 	b, err := f.clients[0].Bucket(ctx, mountLoadBucket)
 	check(f.t, err)
-	return createInBatches(ctx, f.t, f.clients[0], object.InodeID(b.Root), keys, conditional)
+	createInLogs(ctx, f.t, f.clients[0], object.InodeID(b.Root), keys)
 }
 
-// createInBatches creates empty files as a mount does, whose holder ctx has. It stops early if it gets
-// no more inode IDs, as when a split begins. Nodes before 0.3.0 know no conditional batches.
-func createInBatches(ctx context.Context, t testing.TB, c *api.Client, dir object.InodeID, names []string, conditional bool) (created []string) {
-	batch := api.Batch{Conditional: conditional, Reserve: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(dir)}}}
-	for {
-		applied, err := c.ApplyBatch(ctx, batch)
+// sendLog applies steps for the holder of ctx, in as many requests as that takes. It returns the last run.
+func sendLog(ctx context.Context, t testing.TB, c *api.Client, steps ...api.Step) (last api.LogRun) {
+	tokens := make([]context.Context, len(steps))
+	for i := range steps {
+		var token *api.Kept
+		tokens[i], token = c.Keep(ctx)
+		defer token.Done()
+		steps[i].Seq = token.Seq()
+	}
+	for done := 0; done < len(steps); {
+		applied, err := c.ApplyLog(tokens[done], api.Log{Steps: steps[done:]})
 		check(t, err)
-		for _, call := range batch.Calls[:applied.Calls] {
-			if call.Op == api.BatchCreate {
-				created, names = append(created, names[0]), names[1:]
-			}
+		done, last = done+applied.Steps, applied.Runs[len(applied.Runs)-1]
+	}
+	return last
+}
+
+// createInLogs creates empty files as a mount does, whose holder ctx has.
+func createInLogs(ctx context.Context, t testing.TB, c *api.Client, dir object.InodeID, names []string) {
+	for some := range slices.Chunk(names, object.MaxBirths-1) {
+		reserved := sendLog(ctx, t, c, api.Step{Op: api.StepReserve, Dir: api.ID(dir)})
+		var steps []api.Step
+		for i, name := range some {
+			steps = append(steps, api.Step{Op: api.StepCreate, Dir: api.ID(dir), Name: api.Name(name), Node: regularFile(),
+				Inode: api.ID(object.NewInodeID(reserved.Partition, reserved.Index, uint8(1+i)))})
 		}
-		if applied.Index == 0 || len(names) == 0 {
-			return created
-		}
-		batch.Calls = nil
-		for i, name := range names[:min(len(names), api.MaxBatchCalls)] {
-			batch.Calls = append(batch.Calls, api.BatchCall{Op: api.BatchCreate, Dir: api.ID(dir), Name: api.Name(name),
-				Inode: api.ID(object.NewInodeID(dir.Partition(), applied.Index, uint8(1+i))), Node: regularFile()})
-		}
+		sendLog(ctx, t, c, steps...)
 	}
 }
 
@@ -174,7 +181,7 @@ func startSplitBucket(b *testing.B, nodes int) *measuredBucket {
 	f.send(flatKeys("dir/", unsplit, false), f.put)
 	slowest := f.send(flatKeys("early", 4*unsplit, false), f.put)
 	for !f.isSplit() {
-		f.fill(flatKeys("filler", splitFrom/4, false), true)
+		f.fill(flatKeys("filler", splitFrom/4, false))
 		slowest = max(slowest, f.send(flatKeys("meanwhile", unsplit/2, false), f.put))
 	}
 	fmt.Printf("%d nodes: the slowest PUT up to the end of the split took %v\n", nodes, slowest)

@@ -1,8 +1,11 @@
 package integration
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -60,27 +63,75 @@ func verifyBatches(t *testing.T, f recordFixture) {
 	wantSame(t, "mode of the directory", f.lstat(t, "dir").Mode&0o777, 0o750)
 }
 
+func (f recordFixture) holder() string { return fmt.Sprintf("%x", f.content("holder", 16)) }
+
 // asHolder returns a context for the requests of the record's holder, and the bucket's root.
 func (f recordFixture) asHolder(t *testing.T) (context.Context, object.InodeID) {
-	holder := &api.Holder{ID: fmt.Sprintf("%x", f.content("holder", 16))}
-	return api.WithHolder(t.Context(), holder), object.InodeID(f.bucketInfo(t).Root)
+	return api.WithHolder(t.Context(), &api.Holder{ID: f.holder()}), object.InodeID(f.bucketInfo(t).Root)
 }
 
 // conditional reports whether the release's mounts make their queued calls conditional.
 func (f recordFixture) conditional() bool { return !f.release.Before(released.Third) }
 
+// takesBatches reports whether the release's mounts send their queues as batches.
+func (f recordFixture) takesBatches() bool { return f.release.Before(released.Fifth) }
+
+// sendBatch sends calls to a node of such a release, and asks for inode IDs. index is the entry that has
+// reserved them, or 0.
+func (f recordFixture) sendBatch(t *testing.T, calls ...map[string]any) (applied int, index uint64) {
+	batch := map[string]any{"calls": calls, "reserve": true}
+	if f.conditional() {
+		batch["conditional"] = true
+	}
+	body, err := json.Marshal(batch)
+	check(t, err)
+	req, err := http.NewRequestWithContext(t.Context(), "POST", fmt.Sprint(f.node.URL(), "/fs/delegations/batch?json=", len(body)), bytes.NewReader(body))
+	check(t, err)
+	req.Header.Set(api.HeaderHolder, f.holder())
+	resp, err := http.DefaultClient.Do(req)
+	check(t, err)
+	defer resp.Body.Close()
+	var out struct {
+		Calls int    `json:"calls"`
+		Index uint64 `json:"index"`
+	}
+	if err := json.NewDecoder(resp.Body).Decode(&out); err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("the batch gets %s: %v", resp.Status, err)
+	}
+	return out.Calls, out.Index
+}
+
+// createInBatches creates empty files in the bucket's root, and returns their names. It stops early if it gets no
+// more inode IDs, as when a split begins.
+func (f recordFixture) createInBatches(t *testing.T, names []string) []string {
+	const maxCalls = 128
+	_, root := f.asHolder(t)
+	done := 0
+	for _, index := f.sendBatch(t, map[string]any{"op": "claim", "dir": api.ID(root)}); index != 0 && done < len(names); {
+		var calls []map[string]any
+		for i, name := range names[done:min(len(names), done+maxCalls)] {
+			calls = append(calls, map[string]any{"op": "create", "dir": api.ID(root), "name": name, "node": regularFile(),
+				"inode": api.ID(object.NewInodeID(root.Partition(), index, uint8(1+i)))})
+		}
+		var applied int
+		applied, index = f.sendBatch(t, calls...)
+		done += applied
+	}
+	return names[:done]
+}
+
 func regularFile() *api.NewNode {
 	return &api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644, Exclusive: true}
 }
 
-// writeClaim leaves what a default mount leaves that has deferred a create: a claim on the
-// directory, and reserved inode IDs.
+// writeClaim leaves what a default mount leaves that has deferred a create: reserved inode IDs and,
+// before 0.5.0, a claim on the directory.
 func writeClaim(t *testing.T, f recordFixture) {
 	ctx, root := f.asHolder(t)
-	create := api.DelegatedCreate{Node: *regularFile(), Claim: true, Reserve: true, Conditional: f.conditional()}
+	create := api.DelegatedCreate{Node: *regularFile(), Claim: f.takesBatches(), Reserve: true, Conditional: f.conditional()}
 	made, err := f.rest.CreateDelegated(ctx, root, "first", create, nil)
 	check(t, err)
-	wantSame(t, "claim granted", made.Claimed, true)
+	wantSame(t, "IDs reserved", made.Reserved, true)
 	f.reserved = api.ID(object.NewInodeID(root.Partition(), made.Attr.Inode().Change, 1))
 }
 
@@ -97,35 +148,35 @@ func verifyClaim(t *testing.T, f recordFixture) {
 	wantSame(t, "inode", f.inode(t, "deferred"), object.InodeID(f.reserved))
 }
 
-// writeQueuedBatch leaves what a mount with --writeback leaves whose queue is not sent yet: a claim
-// for batches, a name marked for removal, and reserved inode IDs.
+// writeQueuedBatch leaves what a mount with --writeback leaves whose queue is not sent yet: a claim, reserved
+// inode IDs and, before 0.5.0, a name that is marked for removal.
 func writeQueuedBatch(t *testing.T, f recordFixture) {
 	f.put(t, "marked", nil)
 	f.marked = api.ID(f.inode(t, "marked"))
 	ctx, root := f.asHolder(t)
-	claim := api.BatchCall{Op: api.BatchClaim, Dir: api.ID(root), Names: []api.Name{"marked"}}
-	applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: []api.BatchCall{claim}, Reserve: true, Conditional: f.conditional()})
-	if check(t, err); applied.Index == 0 {
-		t.Fatal("the claim was not granted")
+	var index uint64
+	if f.takesBatches() {
+		_, index = f.sendBatch(t, map[string]any{"op": "claim", "dir": api.ID(root), "names": []string{"marked"}})
+	} else {
+		check(t, claimRoot(t, f))
+		index = sendLog(ctx, t, f.rest, api.Step{Op: api.StepReserve, Dir: api.ID(root)}).Index
 	}
-	f.reserved = api.ID(object.NewInodeID(root.Partition(), applied.Index, 1))
+	if index == 0 {
+		t.Fatal("no inode IDs were reserved")
+	}
+	f.reserved = api.ID(object.NewInodeID(root.Partition(), index, 1))
 }
 
-// verifyQueuedBatch sends the queue as the released mount does.
+// verifyQueuedBatch spends an inode ID, and has readers end the claim.
 func verifyQueuedBatch(t *testing.T, f recordFixture) {
 	ctx, root := f.asHolder(t)
 	content := f.content("queued", 20_000)
 	if !f.finished {
-		for calls := []api.BatchCall{
-			{Op: api.BatchCreate, Dir: api.ID(root), Name: "queued", Inode: f.reserved, Node: regularFile(), Size: len(content), Content: content},
-			{Op: api.BatchUnlink, Dir: api.ID(root), Name: "marked", Inode: f.marked},
-		}; len(calls) > 0; {
-			applied, err := f.rest.ApplyBatch(ctx, api.Batch{Calls: calls, Conditional: f.conditional()})
-			check(t, err)
-			calls = calls[applied.Calls:]
-		}
+		_, err := f.rest.CreateDelegated(ctx, root, "queued", api.DelegatedCreate{Node: *regularFile(), Inode: f.reserved}, content)
+		check(t, err)
 	}
-	f.wantKeys(t, "queued")
+	wantSame(t, "inode of the marked name", f.inode(t, "marked"), object.InodeID(f.marked))
+	f.wantKeys(t, "marked", "queued")
 	f.wantObject(t, "queued", content)
 }
 

@@ -166,14 +166,19 @@ func changeSplitDirectory(t *testing.T, f recordFixture, suffix string) {
 	}
 }
 
-// createEmptyFiles calls createInBatches for the files that the bucket's root lacks to have so many.
+// createEmptyFiles creates the files that the bucket's root lacks to have so many.
 func (f recordFixture) createEmptyFiles(t *testing.T, count int) {
 	var names []string
 	for i := len(f.keys); i < count; i++ {
 		names = append(names, fmt.Sprint(i))
 	}
 	ctx, root := f.asHolder(t)
-	f.keys = append(f.keys, createInBatches(ctx, t, f.rest, root, names, f.conditional())...)
+	if f.takesBatches() {
+		names = f.createInBatches(t, names)
+	} else {
+		createInLogs(ctx, t, f.rest, root, names)
+	}
+	f.keys = append(f.keys, names...)
 }
 
 // spreads adds files to the bucket's root, and reports whether they are in several partitions. Their

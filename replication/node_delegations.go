@@ -23,23 +23,8 @@ type (
 	DelegatedCreation = delegations.Creation
 	DelegationClaim   = namespace.ClaimRef
 	DelegationStats   = delegations.Stats
-	DelegatedBatch    = delegations.Batch
-	DelegatedCall     = delegations.Call
-	DelegatedOp       = delegations.Op
-	DelegatedApplied  = delegations.Applied
 	WantedClaim       = delegations.WantedClaim
 	GrantedClaim      = delegations.GrantedClaim
-)
-
-// The operations of a DelegatedCall.
-const (
-	DelegatedCreate  = delegations.OpCreate
-	DelegatedUnlink  = delegations.OpUnlink
-	DelegatedRename  = delegations.OpRename
-	DelegatedSetAttr = delegations.OpSetAttr
-	DelegatedClaim   = delegations.OpClaim
-	DelegatedRmdir   = delegations.OpRmdir
-	DelegatedFill    = delegations.OpFill
 )
 
 // WithHolder says that the requests made with ctx come from a holder of delegations.
@@ -94,19 +79,8 @@ func (n *Node) RenewDelegationsWithin(
 }
 
 // CreateDelegated creates a file or directory for the holder of ctx.
-func (n *Node) CreateDelegated(ctx context.Context, c DelegatedCreation) (_ *object.Inode, claimed bool, _ error) {
+func (n *Node) CreateDelegated(ctx context.Context, c DelegatedCreation) (_ *object.Inode, reserved bool, _ error) {
 	return n.delegations.Create(ctx, mutationOf(ctx), c)
-}
-
-// ApplyBatch applies a prefix of the calls that the holder of ctx has queued.
-func (n *Node) ApplyBatch(ctx context.Context, b DelegatedBatch) (DelegatedApplied, error) {
-	return n.delegations.ApplyBatch(ctx, mutationOf(ctx), b)
-}
-
-// ReplayBatch returns what an earlier attempt of ApplyBatch with the same token has applied, which
-// may be nothing.
-func (n *Node) ReplayBatch(ctx context.Context, b DelegatedBatch) (DelegatedApplied, error) {
-	return n.delegations.ReplayBatch(ctx, mutationOf(ctx), b)
 }
 
 // Claim makes whole claims for the holder of ctx, and returns an item for each wanted one.

@@ -12,10 +12,7 @@ type SharedEvent = events.Shared
 const EventLeft = events.KindLeft
 
 // SubscribeBucket returns the stream of changes that may concern the bucket with a root directory.
-// It is complete only if HasBucketStreams. The caller closes it.
+// The caller closes it.
 func (n *Node) SubscribeBucket(root object.InodeID) *Subscription {
 	return n.events.SubscribeBucket(root)
 }
-
-// HasBucketStreams reports whether every node reports the inodes that leave a bucket.
-func (n *Node) HasBucketStreams() bool { return n.events.HasBucketStreams() }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/binary"
 	"io"
 	"log/slog"
 	"math/rand/v2"
@@ -13,6 +12,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -301,30 +301,15 @@ func TestCompactConnectionIsNotUpgradedAgain(t *testing.T) {
 	})
 }
 
-func TestRangeReadsOfOlderClientsAreServed(t *testing.T) {
+// A client of 0.4.0 stays with HTTP unless the first offer is its own encoding.
+func TestOnlyFramesAreOffered(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		f, file, content := fileOnANode(t)
+		f, file, _ := fileOnANode(t)
 		resp := f.want(200, "GET", "/fs/inodes/"+file.ID.String()+"/content", "", as(f.root))
-		if got := resp.header.Get(frames.HeaderOffer); got != "bucketdb-reads/1" {
-			t.Errorf("the first offer is %q", got)
+		if got := resp.header.Values(frames.HeaderOffer); !slices.Equal(got, []string{frames.Protocol}) {
+			t.Errorf("the offers are %q", got)
 		}
-		conn, in := f.upgraded("bucketdb-reads/1")
-		_, key, _ := strings.Cut(as(f.root), ": ")
-		be := binary.BigEndian
-		request := be.AppendUint32(be.AppendUint64(be.AppendUint64(be.AppendUint64(nil, uint64(file.ID)), file.Version), 5), 9)
-		request = append(be.AppendUint16(append(be.AppendUint16(request, uint16(3+len(key))), 0), uint16(len(key))), key...)
-		for range 2 {
-			_, err := conn.Write(request)
-			check(t, err)
-			head := make([]byte, 8)
-			_, err = io.ReadFull(in, head)
-			check(t, err)
-			rest := make([]byte, int(be.Uint16(head[6:]))+int(be.Uint32(head[2:])))
-			_, err = io.ReadFull(in, rest)
-			if check(t, err); be.Uint16(head) != 206 || !bytes.Equal(rest[be.Uint16(head[6:]):], content[5:14]) {
-				t.Fatalf("the response is %q", append(head, rest...))
-			}
-		}
+		f.want(400, "GET", frames.Path, "", as(f.root), "Upgrade: bucketdb-reads/1")
 	})
 }
 

@@ -211,39 +211,6 @@ func (h *restrictedHolder) mountHers(ttl time.Duration) (dir string) {
 	return dir
 }
 
-func TestRestrictedUsersBatchRemovesOnlyItsOwnDirectories(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		h := newRestrictedHolder(t)
-		h.grant("ana", "hers", "write")
-		ctx, root := api.WithHolder(t.Context(), &h.holder), api.ID(h.roots["hers"])
-		resp, err := h.user.ApplyBatch(ctx, api.Batch{Conditional: true, Reserve: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: root}}})
-		check(t, err)
-		dir := api.ID(object.NewInodeID(h.roots["hers"].Partition(), resp.Index, 1))
-		_, err = h.user.ApplyBatch(ctx, api.Batch{Calls: []api.BatchCall{
-			{Op: api.BatchCreate, Dir: root, Name: "dir", Inode: dir, Node: &api.NewNode{Type: api.Type(object.TypeDirectory)}},
-			{Op: api.BatchCreate, Dir: dir, Name: "file", Inode: dir + 1, Node: &api.NewNode{Type: api.Type(object.TypeRegular)}}}})
-		check(t, err)
-
-		for _, call := range []api.BatchCall{{Op: api.BatchRmdir}, {Op: api.BatchFill, Size: 1, Content: []byte("x")}} {
-			call.Dir, call.Name, call.Inode = root, "dir", api.ID(h.roots["secret"])
-			if _, err := h.user.ApplyBatch(ctx, api.Batch{Calls: []api.BatchCall{call}}); !object.IsKind(err, object.KindStale) {
-				t.Errorf("%s of an inode in another bucket returns %v", call.Op, err)
-			}
-		}
-
-		t.Log("a repeated request returns its first result, although its directory is gone")
-		ctx, token := h.user.Keep(ctx)
-		defer token.Done()
-		for range 2 {
-			resp, err := h.user.ApplyBatch(ctx, api.Batch{Calls: []api.BatchCall{
-				{Op: api.BatchUnlink, Dir: dir, Name: "file", Inode: dir + 1}, {Op: api.BatchRmdir, Dir: root, Name: "dir", Inode: dir}}})
-			if check(t, err); resp.Calls != 2 {
-				t.Errorf("%d calls were applied, want 2", resp.Calls)
-			}
-		}
-	})
-}
-
 func TestHolderSecretIsWorthlessToAnotherUser(t *testing.T) {
 	t.Parallel()
 	h := newRestrictedHolder(t)

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
@@ -103,6 +105,121 @@ func TestLogTakesItsLargestBody(t *testing.T) {
 		check(t, err)
 		if _, err := h.user.ApplyLog(ctx, api.Log{Padding: api.MaxLogBytes}); !object.IsKind(err, object.KindTooLarge) {
 			t.Errorf("a larger one returns %v", err)
+		}
+	})
+}
+
+// logWriter sends logs as a holder that has reserved inode IDs in the bucket "assets".
+type logWriter struct {
+	*fixture
+	ctx       context.Context
+	dir, next api.ID
+}
+
+func newLogWriter(f *fixture) *logWriter {
+	f.putBytes("old", []byte("old"))
+	dir, err := f.client.Resolve(f.t.Context(), "assets", "")
+	check(f.t, err)
+	w := &logWriter{fixture: f, dir: api.ID(dir.ID), ctx: api.WithHolder(f.t.Context(), &api.Holder{ID: strings.Repeat("a", 32)})}
+	run := w.wantApplied(1, api.Step{Op: api.StepReserve, Dir: w.dir}).Runs[0]
+	w.next = api.ID(object.NewInodeID(run.Partition, run.Index, 1))
+	return w
+}
+
+func (w *logWriter) create(dir api.ID, name string, typ object.FileType, content []byte) api.Step {
+	w.next++
+	return api.Step{Op: api.StepCreate, Dir: dir, Name: api.Name(name), Inode: w.next,
+		Node: &api.NewNode{Type: api.Type(typ), Mode: 0o755}, Size: len(content), Content: content}
+}
+
+func (w *logWriter) file(name string) api.Step {
+	return w.create(w.dir, name, object.TypeRegular, []byte(name))
+}
+
+func (w *logWriter) send(steps []api.Step) (*api.LogApplied, error) {
+	first := w.ctx
+	for i := range steps {
+		ctx, token := w.client.Keep(w.ctx)
+		defer token.Done()
+		if steps[i].Seq = token.Seq(); i == 0 {
+			first = ctx
+		}
+	}
+	return w.client.ApplyLog(first, api.Log{Steps: steps})
+}
+
+func (w *logWriter) wantApplied(want int, steps ...api.Step) *api.LogApplied {
+	w.t.Helper()
+	resp, err := w.send(steps)
+	if check(w.t, err); resp.Steps != want {
+		w.t.Fatalf("%d steps were applied, want %d", resp.Steps, want)
+	}
+	return resp
+}
+
+func (w *logWriter) wantRefused(kind object.Kind, steps ...api.Step) {
+	w.t.Helper()
+	if _, err := w.send(steps); !object.IsKind(err, kind) {
+		w.t.Errorf("%+v: got %v, want kind %s", steps, err, kind)
+	}
+}
+
+func TestLogRefusesBadInput(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		w := newLogWriter(newFixture(t, Options{}))
+		for _, spoil := range []func(*api.Step){
+			func(s *api.Step) { s.Op = "chmod" },
+			func(s *api.Step) { s.Name = "a/b" },
+			func(s *api.Step) { s.Dir = api.ID(object.RootInode) },
+			func(s *api.Step) { s.Inode = 0 },
+			func(s *api.Step) { s.Inode += 1000 },
+			func(s *api.Step) { s.Node = nil },
+			func(s *api.Step) { s.Node.Type = api.Type(object.TypeDirectory) },
+			func(s *api.Step) { s.Size++ },
+			func(s *api.Step) { s.Size-- },
+			func(s *api.Step) { s.Attr.Meta = map[string]string{"owner": "me"} },
+		} {
+			step := w.file("f")
+			spoil(&step)
+			w.wantRefused(object.KindInvalid, step)
+		}
+		w.wantRefused(object.KindInvalid)
+	})
+}
+
+func TestLogAppliesTheStepsBeforeOneThatWouldHideSnapshots(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		w := newLogWriter(newFixture(t, Options{}))
+		_, err := w.client.CreateSnapshot(t.Context(), "assets", "s")
+		check(t, err)
+		first, hiding := w.file("first"), w.file(api.SnapshotsDir)
+		w.wantApplied(1, first, hiding)
+		w.wantRefused(object.KindReadOnly, hiding)
+	})
+}
+
+// A mount of 0.4.0 keeps its queue only if the kind is one of an outage.
+func TestBatchIsRefusedAsUnavailable(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{})
+		const batch = `{"calls":[{"op":"claim","dir":"1"}],"conditional":true}`
+		resp := f.want(503, "POST", fmt.Sprint("/fs/delegations/batch?json=", len(batch)), batch, api.HeaderHolder+": "+strings.Repeat("a", 32))
+		if resp.header.Get(api.HeaderError) != object.KindUnavailable.String() || !strings.Contains(string(resp.body), "0.5.0 or later") {
+			t.Errorf("the response is %v, %s", resp.header, resp.body)
+		}
+	})
+}
+
+// With a claim it would queue calls that no node takes.
+func TestMountOfRelease040GetsNoClaim(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		w := newLogWriter(newFixture(t, Options{}))
+		for name, claim := range map[string]bool{"older": true, "newer": false} {
+			in := api.DelegatedCreate{Node: api.NewNode{Type: api.Type(object.TypeRegular)}, Reserve: true, Claim: claim, Conditional: claim}
+			made, err := w.client.CreateDelegated(w.ctx, object.InodeID(w.dir), name, in, nil)
+			if check(t, err); made.Reserved == claim {
+				t.Errorf("the %s mount gets %+v", name, made)
+			}
 		}
 	})
 }

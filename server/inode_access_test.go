@@ -682,12 +682,6 @@ func TestTenantSeesWhatItChangesAndNothingElse(t *testing.T) {
 		if err != nil || renamed.Attr == nil || len(renamed.Dirs) != 1 {
 			t.Fatalf("the rename returned %+v, %v", renamed, err)
 		}
-		// The condition of a setattr is about its directory, so it says nothing of a guessed inode.
-		dir, err := ana.GetAttr(ctx, at.dir)
-		check(t, err)
-		_, err = ana.ApplyBatch(ctx, api.Batch{Conditional: true, Calls: []api.BatchCall{{Op: api.BatchSetAttr, Dir: api.ID(at.dir),
-			Inode: api.ID(at.dir + 1<<20), Attr: api.SetAttr{Mode: new(uint32(0o700))}, Seen: api.SeenState{Change: dir.Change, Ctime: dir.Ctime}}}})
-		check(t, err)
 	})
 }
 

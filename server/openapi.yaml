@@ -1032,7 +1032,7 @@ paths:
       summary: Reserve space in this directory's bucket for future writes
       description: >-
         Sets the client's reservation, for 10 seconds; 0 releases it. Under a quota it is a grant, which belongs to the user and to the secret in
-        Quota-Grant or else the session. The client's writes and batches spend it through any node, and no quota refuses them until it is used up.
+        Quota-Grant or else the session. The client's writes spend it through any node, and no quota refuses them until it is used up.
         Disk space is reserved only at this node.
       parameters: [{$ref: "#/components/parameters/quotaGrant"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ReserveRequest"}}}}
@@ -1418,7 +1418,7 @@ paths:
       summary: Upgrade the connection to compact requests
       description: Offered by Bucketdb-Upgrade on the responses below /fs/. Each message is then served as the request that it stands for, with its own credentials. Refused behind a proxy.
       parameters:
-        - {name: Upgrade, in: header, required: true, schema: {type: string, enum: [bucketdb-frames/1, bucketdb-reads/1]}}
+        - {name: Upgrade, in: header, required: true, schema: {type: string, enum: [bucketdb-frames/1]}}
       responses:
         "101": {description: The connection speaks the encoding of server/internal/frames}
         default: {$ref: "#/components/responses/Problem"}
@@ -1435,112 +1435,6 @@ paths:
       responses:
         "200": {description: The list and the contents, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
-  /fs/dirs/{inode}/delegation:
-    parameters: [{$ref: "#/components/parameters/inode"}, {$ref: "#/components/parameters/holder"}]
-    get:
-      tags: [files]
-      operationId: delegate
-      x-mount-only: true
-      summary: List a directory and ask for its delegation
-      description: If Accept starts with application/cbor, the page is CBOR, as for entries.
-      parameters:
-        - {name: seq, in: query, schema: {type: integer}, description: numbers the holder's requests and renewals}
-        - {name: Takes-Parts, in: header, schema: {type: boolean}, description: the holder can use the parts of a split directory}
-        - {name: Takes-Links, in: header, schema: {type: boolean}, description: "the holder can use branches, and covered files with several links"}
-        - {name: cursor, in: query, schema: {type: string}}
-        - {name: ahead, in: query, schema: {type: boolean}, description: "end no other client's claim; a page without a grant may then lack its entries"}
-        - {name: also, in: query, schema: {type: string}, description: "up to 63 further directories, separated by commas"}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, default: 1000}}
-      responses:
-        "200": {description: "A page, with a grant or without", content: {application/json: {schema: {$ref: "#/components/schemas/DelegatedPage"}}}}
-        default: {$ref: "#/components/responses/Problem"}
-    put:
-      tags: [files]
-      operationId: createDelegated
-      x-mount-only: true
-      summary: Create a file or directory as a holder of delegations
-      description: >-
-        The create does not recall the holder's own delegation. It can also claim the directory and reserve inode IDs, which a batch needs.
-      parameters:
-        - {$ref: "#/components/parameters/name"}
-        - {name: Bucketdb-Node, in: header, required: true, schema: {type: string}, description: a DelegatedCreate}
-        - {name: Saves-Versions, in: header, schema: {type: boolean}, description: "the holder saves a version before it overwrites a file that it had queued; without this, a new directory in a bucket with versioning or a webhook is not claimed"}
-      requestBody: {$ref: "#/components/requestBodies/Bytes"}
-      responses:
-        "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/DelegatedCreated"}}}}
-        default: {$ref: "#/components/responses/Problem"}
-  /fs/delegations/renew:
-    post:
-      tags: [files]
-      operationId: renewDelegations
-      x-mount-only: true
-      summary: Wait for recalls, and renew the leases of delegations
-      description: >-
-        Acknowledges the recalls up to `acked`. Returns further recalls, and a lease for each partition that the node leads. The holder must
-        act on the recalls before it uses the leases.
-      parameters: [{$ref: "#/components/parameters/holder"}]
-      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/DelegationRenewal"}}}}
-      responses:
-        "200": {description: Recalls and leases, content: {application/json: {schema: {$ref: "#/components/schemas/DelegationsRenewed"}}}}
-        default: {$ref: "#/components/responses/Problem"}
-  /fs/delegations/batch:
-    post:
-      tags: [files]
-      operationId: applyBatch
-      x-mount-only: true
-      summary: Commit an `api.Batch`, followed by its files' contents
-      description: >-
-        Applies a prefix of the calls that a writeback mount has queued, as one log entry; `calls` says how many. Each call applies only to
-        the state that the mount saw. Requires the write role on all buckets.
-      parameters:
-        - {$ref: "#/components/parameters/holder"}
-        - {name: json, in: query, required: true, schema: {type: integer}, description: its length}
-        - {name: Batch-Overtakes, in: header, schema: {type: string}, description: "for each call, how many of the next ones a program made before a part of it; separated by commas"}
-      requestBody: {$ref: "#/components/requestBodies/Bytes"}
-      responses:
-        "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/BatchApplied"}}}}
-        default: {$ref: "#/components/responses/Problem"}
-  /fs/delegations/claim:
-    post:
-      tags: [files]
-      operationId: claim
-      x-mount-only: true
-      summary: Claim delegated directories and their files for a holder
-      description: >-
-        The holder may then queue any change of them, and other clients' reads recall it first. A directory that the user may not
-        change is not held, and such a file is refused. It is safe to repeat.
-      parameters: [{$ref: "#/components/parameters/holder"}]
-      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ClaimRequest"}}}}
-      responses:
-        "200": {description: "An item for each directory, in order", content: {application/json: {schema: {$ref: "#/components/schemas/Claimed"}}}}
-        default: {$ref: "#/components/responses/Problem"}
-  /fs/delegations/log:
-    post:
-      tags: [files]
-      operationId: applyLog
-      x-mount-only: true
-      summary: Commit an `api.Log`, followed by its steps' contents
-      description: >-
-        Applies a prefix of the steps that a writeback mount has queued, in order; `steps` says how many. Each step has its own idempotency
-        token, and the request has that of the first. An error concerns the first step. Requires the write role on the bucket of every inode.
-      parameters:
-        - {$ref: "#/components/parameters/holder"}
-        - {name: json, in: query, required: true, schema: {type: integer}, description: its length}
-      requestBody: {$ref: "#/components/requestBodies/Bytes"}
-      responses:
-        "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/LogApplied"}}}}
-        default: {$ref: "#/components/responses/Problem"}
-  /fs/delegations/unclaim:
-    post:
-      tags: [files]
-      operationId: unclaim
-      x-mount-only: true
-      summary: End a holder's claims on directories and files
-      description: >-
-        The holder then has no queued calls under these claims, so other clients stop waiting for it. It is safe to repeat.
-      parameters: [{$ref: "#/components/parameters/holder"}]
-      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/UnclaimRequest"}}}}
-      responses: {"204": {description: Ended}, default: {$ref: "#/components/responses/Problem"}}
   /fs/usage:
     get:
       tags: [files]
@@ -2425,7 +2319,6 @@ paths:
 components:
   parameters:
     quotaGrant: {name: Quota-Grant, in: header, schema: {type: string}, description: "32 random hexadecimal digits that identify the client's grants, on any request by inode number; or none, to spend no grant. Such a client gets room_in wherever a quota applies, room only if the disks are low, and claims under a quota."}
-    holder: {name: Bucketdb-Holder, in: header, required: true, schema: {type: string}, description: "32 random hexadecimal digits; other requests with it do not recall the holder's own delegations"}
     bucket: {name: bucket, in: path, required: true, schema: {type: string}}
     key: {name: key, in: path, required: true, schema: {type: string}, description: "the rest of the path, slashes included"}
     snapshot: {name: snapshot, in: path, required: true, schema: {type: string}}
@@ -2469,7 +2362,7 @@ components:
         required: {type: boolean, description: the node requires credentials}
         user: {type: string}
         role: {type: string, enum: [read, write, owner], description: the role on all buckets}
-        labels: {type: boolean, description: "the user lacks the write role on all buckets, and the cluster lets such users send batches and tickets"}
+        labels: {type: boolean, description: "the user lacks the write role on all buckets, and the cluster lets such users use writeback and tickets"}
         person: {type: string, description: "of temporary credentials: a name for people to read"}
         expires: {type: string, format: date-time, description: of temporary credentials}
     LoginProviders:
@@ -3573,146 +3466,6 @@ components:
             type: object
             required: [inode, was, at]
             properties: {inode: {$ref: "#/components/schemas/ID"}, was: {type: integer}, at: {type: integer}}
-    DelegatedPage:
-      x-mount-only: true
-      type: object
-      required: [dir, entries]
-      properties:
-        dir: {$ref: "#/components/schemas/Inode"}
-        entries:
-          type: array
-          items:
-            type: object
-            required: [name, attr]
-            properties:
-              name: {$ref: "#/components/schemas/Name"}
-              attr: {$ref: "#/components/schemas/Inode"}
-              covered: {type: boolean, description: the delegation covers attr}
-              plain: {type: boolean, description: it has no extended attributes}
-        cursor: {$ref: "#/components/schemas/Name"}
-        grant: {$ref: "#/components/schemas/Delegation"}
-        branches: {type: array, items: {$ref: "#/components/schemas/Delegation"}, description: they cover the files in other partitions}
-        also: {type: array, items: {type: object}, description: "the first pages of the further directories, but for those that would make the response slow or large"}
-        parts:
-          type: array
-          description: in place of grant, a split directory itself and its fragments; it is delegated while all of them are
-          items:
-            type: object
-            required: [inode]
-            properties: {inode: {$ref: "#/components/schemas/ID"}, ways: {type: integer}, index: {type: integer}, grant: {$ref: "#/components/schemas/Delegation"}}
-    Delegation:
-      x-mount-only: true
-      type: object
-      required: [node, epoch, lease]
-      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}, log: {type: boolean}, claim_pause_ms: {type: integer}}
-    DelegationLease:
-      x-mount-only: true
-      type: object
-      required: [partition, term, ms]
-      properties: {partition: {type: integer}, term: {type: integer}, ms: {type: integer, description: from the arrival of the request}}
-    DelegationRenewal:
-      x-mount-only: true
-      type: object
-      required: [node, epoch, seq]
-      properties:
-        node: {type: string}
-        epoch: {type: integer}
-        seq: {type: integer}
-        acked: {type: integer, description: the last recall that the holder has acted on}
-        returned: {type: array, maxItems: 4096, items: {$ref: "#/components/schemas/ID"}}
-        wait_ms: {type: integer}
-        idle: {type: boolean, description: gives up the leases}
-        end: {type: boolean, description: gives up the delegations}
-    DelegationsRenewed:
-      x-mount-only: true
-      type: object
-      properties:
-        ended: {type: boolean}
-        recalls: {type: array, items: {$ref: "#/components/schemas/ID"}}
-        last: {type: integer}
-        leases: {type: array, items: {$ref: "#/components/schemas/DelegationLease"}}
-    DelegatedCreate:
-      x-mount-only: true
-      type: object
-      required: [node]
-      properties:
-        node: {$ref: "#/components/schemas/NewNode"}
-        attr: {$ref: "#/components/schemas/SetAttr"}
-        inode: {$ref: "#/components/schemas/ID"}
-        part: {$ref: "#/components/schemas/ID"}
-        claim: {type: boolean}
-        reserve: {type: boolean}
-        conditional: {type: boolean}
-        seq: {type: integer}
-    DelegatedCreated:
-      x-mount-only: true
-      type: object
-      required: [attr]
-      properties: {attr: {$ref: "#/components/schemas/Inode"}, parent: {$ref: "#/components/schemas/Inode"}, claimed: {type: boolean}, page: {$ref: "#/components/schemas/DelegatedPage"}}
-    BatchApplied:
-      x-mount-only: true
-      type: object
-      required: [calls]
-      properties:
-        calls: {type: integer}
-        index: {type: integer}
-        entry: {type: integer}
-        attrs: {type: array, items: {$ref: "#/components/schemas/Inode"}}
-        claims:
-          type: array
-          items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
-    LogApplied:
-      x-mount-only: true
-      type: object
-      required: [steps]
-      properties:
-        steps: {type: integer}
-        runs:
-          type: array
-          items: {type: object, required: [steps, partition, index], properties: {steps: {type: integer}, partition: {type: integer}, index: {type: integer}}}
-        attrs: {type: array, items: {$ref: "#/components/schemas/Inode"}}
-    ClaimRequest:
-      x-mount-only: true
-      type: object
-      required: [dirs]
-      properties:
-        dirs:
-          type: array
-          maxItems: 256
-          items:
-            type: object
-            required: [dir]
-            properties:
-              dir: {$ref: "#/components/schemas/ID"}
-              parts: {type: array, items: {$ref: "#/components/schemas/ID"}, description: all parts of a split directory}
-              files: {type: array, items: {$ref: "#/components/schemas/ID"}, description: up to 4096 in one request}
-    Claimed:
-      x-mount-only: true
-      type: object
-      required: [dirs]
-      properties:
-        dirs:
-          type: array
-          items:
-            type: object
-            properties:
-              held: {type: boolean, description: "it is claimed, with all its parts and all files but the refused ones"}
-              refused: {type: array, items: {$ref: "#/components/schemas/ID"}}
-              keeps: {type: boolean, description: its bucket has versioning or a webhook}
-              claims:
-                type: array
-                description: to be returned, also if it is not held
-                items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
-        low_space: {type: boolean, description: nothing may be queued}
-    UnclaimRequest:
-      x-mount-only: true
-      type: object
-      required: [claims]
-      properties:
-        claims:
-          type: array
-          maxItems: 4096
-          items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
     HoldRequest:
       x-mount-only: true
       type: object

@@ -60,6 +60,9 @@ func TestEveryRouteIsDocumentedAndTheOtherWayRound(t *testing.T) {
 			documented = append(documented, method+" "+path)
 		}
 	}
+	for route := range privateRoutes { // one that the document has too is listed twice
+		documented = append(documented, documentPath(route))
+	}
 	sort.Strings(routes)
 	sort.Strings(documented)
 	if a, b := strings.Join(routes, "\n"), strings.Join(documented, "\n"); a != b {

@@ -87,13 +87,13 @@ func TestGrantBelongsToItsUserSecretAndBucket(t *testing.T) {
 	})
 }
 
-func TestBatchSpendsItsMountsGrant(t *testing.T) {
+func TestLogSpendsItsMountsGrant(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		b := newBatcher(newFixture(t, Options{}))
+		b := newLogWriter(newFixture(t, Options{}))
 		_, err := b.client.SetQuota(t.Context(), "assets", api.Quota{Bytes: 1000, Files: 4})
 		check(t, err)
-		claim := api.Batch{Conditional: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: b.dir}}}
-		if resp, err := b.client.ApplyBatch(b.ctx, claim); err != nil || resp.Index != 0 {
+		claim := api.ClaimRequest{Dirs: []api.WantedClaim{{Dir: b.dir}}}
+		if resp, err := b.client.Claim(b.ctx, claim); err != nil || resp.Dirs[0].Held {
 			t.Errorf("the claim of a mount without grants: %+v, %v", resp, err)
 		}
 		b.ctx = api.WithGrant(b.ctx, strings.Repeat("b", 32))

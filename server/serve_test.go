@@ -217,7 +217,8 @@ func (f *fixture) holdAgainstContract(req *http.Request, resp *http.Response, bo
 			path = r.Path
 		}
 	}
-	if path == "" || req.Method == http.MethodHead || !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json") {
+	_, private := privateRoutes[operationKey(req.Method, path)]
+	if path == "" || private || req.Method == http.MethodHead || !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json") {
 		return
 	}
 	path = documentPath(path)

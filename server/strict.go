@@ -32,7 +32,19 @@ type parameter struct {
 	Flag bool   `json:"allowEmptyValue"`
 }
 
-// queryParameters lists the query parameters of each operation in openapi.yaml, under keys such as
+// privateRoutes are those of delegations and queued calls, with their query parameters. They are the
+// mount's private protocol, which openapi.yaml omits.
+var privateRoutes = map[string][]string{
+	"GET /fs/dirs/:inode/delegation": {"seq", "cursor", "ahead", "also", "limit"},
+	"PUT /fs/dirs/:inode/delegation": {"name"},
+	"POST /fs/delegations/renew":     nil,
+	"POST /fs/delegations/claim":     nil,
+	"POST /fs/delegations/unclaim":   nil,
+	"POST /fs/delegations/log":       {"json"},
+	"POST /fs/delegations/batch":     {"json"},
+}
+
+// queryParameters lists the query parameters of each operation, under keys such as
 // "GET /buckets/:bucket". All servers of a process share the result.
 var queryParameters = sync.OnceValues(func() (map[string][]parameter, error) {
 	var doc struct {
@@ -43,6 +55,11 @@ var queryParameters = sync.OnceValues(func() (map[string][]parameter, error) {
 		return nil, object.Errorf(object.KindInternal, "the embedded openapi_queries.json: %w", err)
 	}
 	all := map[string][]parameter{}
+	for key, names := range privateRoutes {
+		for _, name := range names {
+			all[key] = append(all[key], parameter{Name: name})
+		}
+	}
 	for route, item := range doc.Paths {
 		var shared []parameter
 		if raw, ok := item["parameters"]; ok {

@@ -112,7 +112,7 @@ func (a *app) keep(c *cobra.Command, m *mountFlags, args []string, dir string, m
 	}
 	defer func() { withdraw() }()
 	k.Mounted = func() {
-		delete(k.Command.Settings, "force") // only the first worker needs it, and release 0.4.0 would refuse it
+		delete(k.Command.Settings, "force") // only the first worker needs it
 		withdraw = announceHelper(cmp.Or(target, dir), k.Log)
 	}
 	var detaching error
@@ -152,7 +152,6 @@ func (a *app) work(c *cobra.Command, m *mountFlags, args []string) error {
 					log.Warn("the mount goes on without its log file", "error", err)
 				}
 			}
-			w.OutliveOldKeeper(log)
 			w.Serving()
 			serving = true
 			go w.ReplaceOn(ctx, signals, log)
@@ -183,7 +182,7 @@ func (a *app) upgradeMount(c *cobra.Command, m *mountFlags, args []string) error
 		return nil
 	case errors.Is(err, keeper.ErrNoKeeper):
 		return cli.Advise(fmt.Errorf("upgrade %s: %w", dir, err),
-			"If it has a --keeper-dir, give that too. If it has died, has --no-keeper or is of release 0.3.0, mount it again.")
+			"If it has a --keeper-dir, give that too. If it has died, has --no-keeper or is older than 0.5.0, mount it again.")
 	case err != nil:
 		return fmt.Errorf("upgrade %s: %w", dir, err)
 	}

@@ -15,7 +15,7 @@ func (f *Fake) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, er
 	}
 	defer unlock()
 	if f.drafts == nil {
-		return nil, fail(object.KindVersion)
+		return nil, fail(object.KindNoSpace)
 	}
 	d := f.newInode(api.NewNode{Type: api.Type(object.TypeRegular)})
 	d.Nlink, d.DraftOf = 0, ino

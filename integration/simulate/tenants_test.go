@@ -218,9 +218,9 @@ func (w *tenancy) wantNothing(ctx context.Context, user, other *tenant, at place
 	stolen := api.WithHolder(ctx, &other.holder)
 	_, err = user.Delegate(stolen, at.ino, other.seq+1, "", 100)
 	failed("a delegation", err)
-	claim := func(dir object.InodeID) api.BatchCall { return api.BatchCall{Op: api.BatchClaim, Dir: api.ID(dir)} }
-	_, err = user.ApplyBatch(stolen, api.Batch{Conditional: true, Calls: []api.BatchCall{claim(at.ino)}})
-	failed("a batch", err)
+	if got, err := user.Claim(stolen, api.ClaimRequest{Dirs: []api.WantedClaim{{Dir: api.ID(at.ino)}}}); err == nil && len(got.Dirs[0].Claims) > 0 {
+		failed("a claim", nil)
+	}
 	if g := other.grant; g != nil {
 		other.grant = nil
 		resp, err := user.RenewDelegations(stolen, other.root, api.DelegationRenewal{Node: g.Node, Epoch: g.Epoch, Seq: other.seq + 1})

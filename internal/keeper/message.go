@@ -79,8 +79,8 @@ type message struct {
 	Crashes    int      `cbor:"10,keyasint,omitempty"`
 	// MaxRestarts is that of the Keeper from this upgrade on.
 	MaxRestarts int `cbor:"11,keyasint,omitempty"`
-	// HandlesSignals says that the keeper outlives SIGHUP and SIGQUIT, and knows kindReplace. One of
-	// release 0.4.0 does neither.
+	// HandlesSignals says that the keeper outlives SIGHUP and SIGQUIT, and knows kindReplace. A worker
+	// refuses any other, which is of release 0.4.0.
 	HandlesSignals bool `cbor:"12,keyasint,omitempty"`
 	Last           bool `cbor:"13,keyasint,omitempty"` // as in Worker
 

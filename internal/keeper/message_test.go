@@ -7,6 +7,7 @@ import (
 	"os"
 	"reflect"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/fxamacker/cbor/v2"
@@ -40,5 +41,24 @@ func TestSocketDirMustBePrivate(t *testing.T) {
 	}
 	if _, err := listen(dir, 1); err == nil || !strings.Contains(err.Error(), "writable by nobody else") {
 		t.Errorf("a directory that all may write: %v", err)
+	}
+}
+
+func TestWorkerRefusesAKeeperOfRelease040(t *testing.T) {
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_SEQPACKET|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	worker, err := peerAt(fds[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer worker.close()
+	worker.send(message{Kind: kindStart, Candidate: true})
+	if _, _, err := Join(t.Context(), fds[1]); err != errOldKeeper {
+		t.Fatalf("joining returns %v", err)
+	}
+	if m := <-worker.messages; m.Kind != kindFailed || m.Text != errOldKeeper.Error() {
+		t.Errorf("the keeper gets %+v", m)
 	}
 }

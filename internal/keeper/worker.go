@@ -4,6 +4,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -34,10 +35,9 @@ type Worker struct {
 	start    func()        // see OnServing
 	serving  chan struct{} // closed by Serving
 	fail     context.CancelFunc
-
-	oldKeeper bool          // see message.HandlesSignals
-	orphaned  chan struct{} // closed if the keeper ends before the worker has retired
 }
+
+var errOldKeeper = errors.New("the mount was started by a release before 0.5.0, whose keeper cannot run this one; unmount it, and mount again")
 
 // Join connects to the keeper by the descriptor that WorkerFlag names. The context ends when the keeper
 // is asked to unmount.
@@ -49,13 +49,15 @@ func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
 		return nil, nil, err
 	}
 	m := <-keeper.messages
-	if err := m.expect(kindStart); err != nil {
+	if err = m.expect(kindStart); err == nil && !m.HandlesSignals {
+		err = errOldKeeper
+	}
+	if err != nil {
 		keeper.send(failure(err))
 		return nil, nil, err
 	}
 	w := &Worker{Command: m.Command, State: m.State, Files: m.files, Candidate: m.Candidate, Crashes: m.Crashes, Last: m.Last,
-		keeper: keeper, requests: make(chan message, 1), start: func() {}, serving: make(chan struct{}),
-		oldKeeper: !m.HandlesSignals, orphaned: make(chan struct{})}
+		keeper: keeper, requests: make(chan message, 1), start: func() {}, serving: make(chan struct{})}
 	w.Failed, w.fail = context.WithCancel(context.Background())
 	ctx, stop := context.WithCancel(ctx)
 	go w.follow(stop)
@@ -64,7 +66,6 @@ func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
 
 func (w *Worker) follow(stop func()) {
 	defer close(w.requests)
-	retired := false
 	for m := range w.keeper.messages {
 		switch m.Kind {
 		case kindStop:
@@ -74,13 +75,8 @@ func (w *Worker) follow(stop func()) {
 		case kindRetire:
 			if err := (*w.retire.Load())(); err != nil {
 				w.Fail(err)
-			} else {
-				retired = true
 			}
 		}
-	}
-	if !retired {
-		close(w.orphaned)
 	}
 }
 
@@ -99,12 +95,7 @@ func (w *Worker) ReplaceOn(ctx context.Context, signals <-chan os.Signal, log *s
 			return
 		case <-time.After(stopWait):
 		}
-		log := log.With("signal", signal, "keeper", os.Getppid())
-		if w.oldKeeper {
-			log.Warn("the mount's worker got a signal, and goes on; to unmount, signal its keeper")
-			continue
-		}
-		log.Warn("the mount's worker got a signal, and asks to be replaced; to unmount, signal its keeper")
+		log.Warn("the mount's worker got a signal, and asks to be replaced; to unmount, signal its keeper", "signal", signal, "keeper", os.Getppid())
 		w.keeper.send(message{Kind: kindReplace})
 	}
 }

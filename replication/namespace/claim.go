@@ -169,13 +169,6 @@ func (r *sessionRec) spend(id object.InodeID) bool {
 	return true
 }
 
-// IsReserved reports whether a holder may still give an ID to a new inode.
-func (v *View) IsReserved(holder HolderID, id object.InodeID) (bool, error) {
-	var session sessionRec
-	_, err := v.load(sessionKey(holder), &session)
-	return session.spend(id), err
-}
-
 // HasReservedUpTo reports whether any holder has inode IDs left that the entries up to an index reserved,
 // or has made a whole claim in one of them. It may read all sessions of the partition.
 func (v *View) HasReservedUpTo(index uint64) (found bool, err error) {

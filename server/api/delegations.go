@@ -16,19 +16,15 @@ import (
 )
 
 // These calls serve the mount's cache. replication/internal/mounts/delegations/DESIGN.md has the protocol,
-// whose rules a caller must keep. A node without it returns KindNotSupported.
+// whose rules a caller must keep.
 
 // HeaderHolder names the holder of delegations that sends a request: 32 random hexadecimal digits.
 const HeaderHolder = "Bucketdb-Holder"
 
-// HeaderSavesVersions carries DelegatedCreate.SavesVersions. It has no prefix, so older nodes ignore it.
-const HeaderSavesVersions = "Saves-Versions"
-
-// HeaderTakesParts says that a holder can use DelegatedPage.Parts. It has no prefix either.
+// HeaderTakesParts says that a holder can use DelegatedPage.Parts.
 const HeaderTakesParts = "Takes-Parts"
 
 // HeaderTakesLinks says that a holder can use DelegatedPage.Branches, and covered files with several links.
-// It has no prefix either.
 const HeaderTakesLinks = "Takes-Links"
 
 // Limits of one request.
@@ -77,12 +73,10 @@ type Delegation struct {
 	Epoch uint64          `json:"epoch"`
 	Lease DelegationLease `json:"lease"`
 	Claim uint64          `json:"claim,omitempty"` // the index of the holder's claim on the directory
-	// Conditional says that every node evaluates the conditions of queued calls.
+	// Log says that the cluster has reached the protocol of 0.5.0. Mounts of that release also require the others.
 	Conditional bool `json:"conditional,omitempty"`
-	// Trees says that a batch may remove directories, create symbolic links and fill files.
-	Trees bool `json:"trees,omitempty"`
-	// Log says that the cluster takes Claim and ApplyLog.
-	Log bool `json:"log,omitempty"`
+	Trees       bool `json:"trees,omitempty"`
+	Log         bool `json:"log,omitempty"`
 	// ClaimPauseMillis is for how long the holder should not claim the directory, which other clients keep reading.
 	ClaimPauseMillis int64 `json:"claim_pause_ms,omitempty"`
 }
@@ -124,15 +118,11 @@ type DelegatedCreate struct {
 	// Part, in a split directory, is the one that has the file's name. Inode and Reserve then refer to
 	// its partition.
 	Part ID `json:"part,omitzero"`
-	// Claim asks for a claim on the directory of a new file, or on a new directory. Reserve asks
-	// for inode IDs in the partition of a new file.
-	Claim   bool `json:"claim,omitempty"`
+	// Reserve asks for inode IDs in the partition of a new file.
 	Reserve bool `json:"reserve,omitempty"`
-	// Conditional is as for Batch. Without it, no claim is granted.
+	// Only mounts before 0.5.0 set these. With Claim, a node grants nothing.
+	Claim       bool `json:"claim,omitempty"`
 	Conditional bool `json:"conditional,omitempty"`
-	// SavesVersions says that the holder calls Snap also for files that it had queued. Without it, a
-	// new directory in a bucket with versioning or a webhook is not claimed.
-	SavesVersions bool `json:"-"`
 	// Seq, if not 0, asks for the delegation of a new directory.
 	Seq uint64 `json:"seq,omitempty"`
 }
@@ -141,10 +131,9 @@ type DelegatedCreate struct {
 type DelegatedCreated struct {
 	Attr   *Record `json:"attr"`
 	Parent *Record `json:"parent,omitempty"` // without extended attributes
-	// Claimed says that Claim and Reserve were granted for a file, by the entry at its Change. The
-	// reserved IDs are that entry's, from the second on.
-	Claimed bool           `json:"claimed,omitempty"`
-	Page    *DelegatedPage `json:"page,omitempty"` // of a new directory
+	// Reserved says that the entry at the file's Change has reserved its inode IDs from the second on.
+	Reserved bool           `json:"claimed,omitempty"`
+	Page     *DelegatedPage `json:"page,omitempty"` // of a new directory
 }
 
 // DirectoryClaim is the claim that the entry at Index made on a directory, or on a file by itself.
@@ -209,8 +198,8 @@ func (c *Client) Delegate(ctx context.Context, dir object.InodeID, seq uint64, c
 	return c.delegate(ctx, dir, q)
 }
 
-// DelegateEach is Delegate for the first pages of up to MaxDelegatedDirs directories, and needs
-// Delegation.Log. An error concerns the first. The node omits any other that it cannot read, or that would
+// DelegateEach is Delegate for the first pages of up to MaxDelegatedDirs directories. An error concerns
+// the first. The node omits any other that it cannot read, or that would
 // make the response slow or large. It ends no claim of another client, so a page without a grant may lack its
 // entries.
 func (c *Client) DelegateEach(ctx context.Context, dirs []object.InodeID, seq uint64, limit int) ([]*DelegatedPage, error) {
@@ -287,9 +276,7 @@ func (c *Client) CreateDelegated(ctx context.Context, dir object.InodeID, name s
 	if err != nil {
 		return nil, k.fail(&object.Error{Kind: object.KindInvalid, Err: err})
 	}
-	if k.set(HeaderNode, string(raw)); in.SavesVersions {
-		k.set(HeaderSavesVersions, "true")
-	}
+	k.set(HeaderNode, string(raw))
 	k.body, k.size = bytes.NewReader(content), int64(len(content))
 	out := new(DelegatedCreated)
 	switch err := c.doRecords(ctx, k, out); {

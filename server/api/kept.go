@@ -19,8 +19,6 @@ type Kept struct {
 	sent    atomic.Bool // an attempt has begun
 	unheard atomic.Bool // and one had no answer, or one that leaves open what came of it
 	over    atomic.Bool
-
-	unheardCalls atomic.Int64 // the length of the longest Batch that may have been applied
 }
 
 type keptKey struct{}

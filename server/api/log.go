@@ -11,8 +11,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// These calls serve a mount with --writeback, and need Delegation.Log. fs/internal/queue/DESIGN.md has
-// the protocol, whose rules a caller must keep.
+// These calls serve a mount with --writeback. fs/internal/queue/DESIGN.md has the protocol, whose rules
+// a caller must keep.
 
 // Limits of one Log, and of one ClaimRequest.
 const (

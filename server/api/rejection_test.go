@@ -117,7 +117,7 @@ func TestBodyThatIsTooLargeForAProxyGoesToAnotherEndpoint(t *testing.T) {
 				} else if size > 0 && size < 2*smallBody {
 					t.Errorf("only %d bytes have arrived", size)
 				}
-				io.WriteString(w, `{"calls":1}`)
+				io.WriteString(w, `{"steps":0}`)
 			})).URL
 		}
 		down := sim.HTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })).URL
@@ -125,7 +125,7 @@ func TestBodyThatIsTooLargeForAProxyGoesToAnotherEndpoint(t *testing.T) {
 			c := clientAt(t, []string{limited(smallBody), down, limited(limit)}, ClientOptions{})
 			c.OutlastRejections()
 			ctx, token := c.Keep(t.Context())
-			_, err := c.ApplyBatch(ctx, Batch{Calls: []BatchCall{{Content: make([]byte, 2*smallBody)}}})
+			_, err := c.ApplyLog(ctx, Log{Padding: 2 * smallBody})
 			if (err == nil) != passes || object.IsKind(err, object.KindTooLarge) == passes || token.Unheard() {
 				t.Errorf("beside a limit of %d: %v; the outcome is unknown: %t", limit, err, token.Unheard())
 			}

@@ -42,7 +42,7 @@ type Login struct {
 	User     string `json:"user,omitempty"` // "" if nobody is logged in, or no login is required
 	Role     string `json:"role,omitempty"` // in all buckets: read, write, owner
 	// Labels says that the cluster knows each inode's bucket, so that this user, who lacks the write
-	// role on all buckets, can use batches, tickets and all events in some.
+	// role on all buckets, can use writeback, tickets and all events in some.
 	Labels bool `json:"labels,omitempty"`
 	// Person and Expires describe temporary credentials. Person is a name for people to read.
 	Person  string    `json:"person,omitempty"`

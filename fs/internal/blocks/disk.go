@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The disk cache names bytes by a version of their file, as release 0.4.0 expects. A block's *home* is the
+// The disk cache names bytes by a version of their file. A block's *home* is the
 // version under which it is cached: the first that was seen with its fingerprint.
 
 const (

@@ -17,12 +17,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-const (
-	// maxWindows bounds the windows in memory, to about 4 MB.
-	maxWindows = 1024
-	// olderFor is for how long a cluster that knows no fingerprints is not asked again.
-	olderFor = time.Minute
-)
+// maxWindows bounds the windows in memory, to about 4 MB.
+const maxWindows = 1024
 
 // Options configure a Map.
 type Options struct {
@@ -35,7 +31,6 @@ type Options struct {
 // Map has the fingerprints of recently read versions. It is safe for concurrent use.
 type Map struct {
 	Options
-	olderAt atomic.Pointer[time.Time] // when a node last lacked the route
 	windows cache.LRU[windowID, *window]
 }
 
@@ -105,13 +100,7 @@ func blockIn(off int64) int { return int(off % fingerprint.WindowBytes() / finge
 // sums returns a window's fingerprints. After an error it has none, and the read that follows reports that.
 func (m *Map) sums(ctx context.Context, w *window) []fingerprint.Sum {
 	return w.sums.get(ctx, func() (sums []fingerprint.Sum, final bool) {
-		if at := m.olderAt.Load(); at != nil && time.Since(*at) < olderFor {
-			return nil, true
-		}
 		raw, err := m.Fetch(ctx, object.InodeID(w.file.Inode), w.file.Version, w.index*fingerprint.WindowBytes())
-		if object.IsKind(err, object.KindNotSupported) || cluster.IsMissing(err) {
-			m.olderAt.Store(new(time.Now()))
-		}
 		for ; len(raw) >= fingerprint.Size && len(sums) < fingerprint.WindowBlocks; raw = raw[fingerprint.Size:] {
 			sums = append(sums, fingerprint.Sum(raw))
 		}

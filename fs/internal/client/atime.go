@@ -148,10 +148,8 @@ func (a *atimeBatcher) markSent(r api.Access) {
 
 // sendAtimes stores access times, and applies them to what is cached.
 func (c *Client) sendAtimes(ctx context.Context, reads []api.Access) error {
-	if !lacksLabels(c.User) { // such a user has no way to store them
-		if err := c.Pipeline.Accessed(ctx, reads); err != nil {
-			return err
-		}
+	if err := c.Pipeline.Accessed(ctx, reads); err != nil {
+		return err
 	}
 	for _, r := range reads {
 		if fl := c.Files.Get(object.InodeID(r.Inode)); fl != nil {

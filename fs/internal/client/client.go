@@ -119,7 +119,6 @@ type Client struct {
 	locks      *locks.Manager
 	atimes     *atimeBatcher
 	dirs       *dirLister
-	silly      *sillyNames   // nil unless the user lacksLabels
 	searching  chan struct{} // semaphore: held during each request of a search for a file's name
 
 	inheritance *Inheritance // until Start
@@ -167,14 +166,14 @@ func New(t Target, o Options) *Client {
 	reads, changes := c.delegator()
 	c.opts.TokenLife = cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)
 	c.Cache = metacache.New(metacache.Options{
-		Client: reads, Log: o.Log, Journal: o.Journal, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
+		Client: reads, Log: o.Log, Journal: o.Journal, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL,
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
 	})
 	c.beforeFence = func(ctx context.Context) context.Context {
 		return sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.GateBeforeFence())
 	}
 	c.Pipeline = pipeline.New(pipeline.Options{
-		Backend: b, Delegated: changes, Cache: c.Cache, Arena: c.Arena, Calls: c.Calls, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
+		Backend: b, Delegated: changes, Cache: c.Cache, Arena: c.Arena, Calls: c.Calls, Writeback: o.Writeback, ReserveFile: c.space.ReserveFile,
 		PathOf: c.lastPath, NamesOf: o.Frontend.NamesOf, CheckContent: func(ino object.InodeID) error { return c.Files.Reverted.Check(ino) },
 		OnCommit: c.stepsCommitted, OnFailed: c.stepFailed, TokenLife: c.opts.TokenLife,
 		StepToken: func(ctx context.Context) (context.Context, *api.Kept) {
@@ -208,9 +207,6 @@ func New(t Target, o Options) *Client {
 		c.Snapshots = &history.Snapshots{Source: source, Live: c.Pipeline, Ops: c.Ops, Inodes: c.Inodes, Budget: c.reader.Budget,
 			Bucket: t.Bucket, Root: t.Root.ID}
 	}
-	if lacksLabels(t.User) {
-		c.silly = newSillyNames(c.Pipeline, c.Inodes, c.Ops, o.Log, t.User)
-	}
 	c.registerGauges()
 	return c
 }
@@ -221,11 +217,8 @@ func (c *Client) delegator() (metacache.Client, pipeline.Delegated) {
 		metacache.Client
 		pipeline.Delegated
 	})
-	switch {
-	case !ok || c.opts.NoDelegations:
+	if !ok || c.opts.NoDelegations {
 		return nil, nil
-	case getsOnlyNames(c.User):
-		return noSmallFiles{b}, b
 	}
 	return b, b
 }
@@ -233,7 +226,7 @@ func (c *Client) delegator() (metacache.Client, pipeline.Delegated) {
 // Start launches the background work.
 func (c *Client) Start() {
 	ctx := c.Ops.Context
-	for _, run := range []func(){c.Events.Run, c.Writer.Run, c.atimes.run, c.space.Run, c.silly.run,
+	for _, run := range []func(){c.Events.Run, c.Writer.Run, c.atimes.run, c.space.Run,
 		func() { c.references.Run(ctx, c.opts.HoldRenew, c.Ops.Background) }, func() { c.session.Run(ctx) }} {
 		c.wg.Go(run)
 	}
@@ -253,7 +246,6 @@ func (c *Client) Stop() {
 	c.Writer.Abandon()
 	c.atimes.flush(atimeShutdownWait)
 	c.references.ReleaseAll(c.Ops.Shutdown)
-	c.silly.removeAll()
 	c.Pipeline.Close()
 	c.space.ReturnGrants()
 	c.session.Close(c.Ops.Shutdown)

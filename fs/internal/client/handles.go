@@ -112,7 +112,7 @@ func (c *Client) latestNames(ctx context.Context, ino object.InodeID) (current [
 		return nil, nil
 	}
 	hints, err := finder.LatestNames(ctx, ino)
-	if err != nil && !cluster.IsMissing(err) && !object.IsKind(err, object.KindNotSupported) { // those are an older node's
+	if err != nil {
 		return nil, err
 	}
 	for _, hint := range hints {

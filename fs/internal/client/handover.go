@@ -1,8 +1,6 @@
 package client
 
 import (
-	"strings"
-
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
@@ -46,9 +44,6 @@ func (c *Client) Inherit(isUnanswered func(calls.ID) bool) *Inheritance {
 	}
 	in.inheritOmitted()
 	for _, fl := range c.Files.All() {
-		if at, _ := c.Inodes.LastName(fl.ID); c.silly != nil && at != nil && strings.HasPrefix(at.Name, sillyPrefix) {
-			c.silly.silly[fl.ID] = *at
-		}
 		if !in.Crashed {
 			c.references.MarkRegistered(fl.ID)
 		}

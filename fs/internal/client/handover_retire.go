@@ -28,7 +28,6 @@ func (c *Client) PrepareToRetire(caller context.Context, unsent Unsent) error {
 	short, cancel := context.WithTimeout(ctx, retireWait)
 	defer cancel()
 	_ = c.references.Renew(short) // the successor may be the one that can reach the cluster
-	c.pruneReverted(short)
 	c.atimes.flush(retireWait)
 	return c.store(ctx, unsent)
 }
@@ -68,9 +67,6 @@ func (c *Client) Retire(caller context.Context, unsent Unsent) error {
 	short, cancel := context.WithTimeout(ctx, retireWait)
 	defer cancel()
 	_ = c.references.Sync(short) // the successor sends all again, a moment after its start
-	if c.silly != nil {
-		c.silly.dropAll(short, false)
-	}
 	c.atimes.flush(retireWait)
 	c.Pipeline.Close()
 	c.space.ReturnGrants()

@@ -91,7 +91,7 @@ func (c *Client) Unlink(caller context.Context, at object.Spot) error {
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	if err := c.protectOpenFile(ctx, at, true); err != nil {
+	if err := c.protectOpenFile(ctx, at); err != nil {
 		return err
 	}
 	undo, stamp := c.Events.Announce(at, true), c.Cache.Stamp()
@@ -111,11 +111,8 @@ func (c *Client) Rmdir(caller context.Context, at object.Spot) error {
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	undo, since := c.Events.Announce(at, true), time.Now()
+	undo := c.Events.Announce(at, true)
 	err := c.Pipeline.Rmdir(deciding(ctx), at)
-	for c.silly.retriesRmdir(ctx, err, since) {
-		err = c.Pipeline.Rmdir(deciding(ctx), at)
-	}
 	if c.invalidateAttrs(); err != nil {
 		undo()
 	}
@@ -141,7 +138,7 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	if err := c.protectOpenFile(ctx, to, !f.NoReplace && !f.Exchange && from != to); err != nil {
+	if err := c.protectOpenFile(ctx, to); err != nil {
 		return err
 	}
 	adds := c.addsToListing(ctx, to)
@@ -225,16 +222,11 @@ func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exch
 
 // protectOpenFile lets an open file survive a change to its name. It registers the open files with
 // the cluster, unless a delegation shows that the name leads to none of them.
-func (c *Client) protectOpenFile(ctx context.Context, at object.Spot, removes bool) error {
+func (c *Client) protectOpenFile(ctx context.Context, at object.Spot) error {
 	if ino, ok := c.Cache.Resolve(ctx, at); !ok || c.staysOpen(ino) {
-		if err := c.references.Sync(ctx); err != nil {
-			return err
-		}
+		return c.references.Sync(ctx)
 	}
-	if !removes {
-		return nil
-	}
-	return c.silly.protect(ctx, at)
+	return nil
 }
 
 // releaseWait is how long a removal that could be queued waits for the release of its file. The kernel

@@ -107,9 +107,6 @@ func (c *Client) Create(caller context.Context, at object.Spot, node api.NewNode
 
 // Tmpfile creates and opens an unnamed regular file. It can be linked unless flags has O_EXCL.
 func (c *Client) Tmpfile(caller context.Context, dir object.InodeID, node api.NewNode, flags uint32) (*Handle, Entry, error) {
-	if lacksLabels(c.User) { // programs fall back to creating and unlinking a name
-		return nil, Entry{}, object.Errorf(object.KindNotSupported, "O_TMPFILE needs the write role on all buckets until every node is upgraded")
-	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	node.Exclusive = flags&syscall.O_EXCL != 0
@@ -137,7 +134,7 @@ func (c *Client) Existing(caller context.Context, at object.Spot) (n *object.Ino
 	defer done()
 	stamp := c.Cache.Stamp()
 	n, err = c.Pipeline.Lookup(ctx, at.Dir, at.Name)
-	return n, err == nil && !n.Keeps && !lacksLabels(c.User), func() Entry { return c.reference(at, n, stamp, true) }, err
+	return n, err == nil && !n.Keeps, func() Entry { return c.reference(at, n, stamp, true) }, err
 }
 
 // OpenVersion opens a noncurrent version for reading.

@@ -36,9 +36,6 @@ type referenceBackend struct {
 // Hold commits the creates of the files, if those are queued, and then fetches their tickets. A user
 // who may read all buckets needs none.
 func (b referenceBackend) Hold(ctx context.Context, inos []object.InodeID) error {
-	if getsOnlyNames(b.user) {
-		return nil
-	}
 	if err := b.pipeline.Hold(ctx, inos); err != nil || !isRestricted(b.user) || b.user.Role != "" {
 		return err
 	}
@@ -50,11 +47,4 @@ func (b referenceBackend) Hold(ctx context.Context, inos []object.InodeID) error
 		}
 	}
 	return nil
-}
-
-func (b referenceBackend) Release(ctx context.Context, inos []object.InodeID) error {
-	if getsOnlyNames(b.user) {
-		return nil
-	}
-	return b.ReferenceBackend.Release(ctx, inos)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -31,6 +32,9 @@ func Find(ctx context.Context, b cluster.Backend, bucket, prefix string, timeout
 	defer cancel()
 	t = Target{Backend: b, Bucket: bucket}
 	if t.Root, t.Snapshot, err = t.findRoot(limit, prefix); err != nil {
+		return t, err
+	}
+	if err := checkProtocol(limit, b); err != nil {
 		return t, err
 	}
 	if t.User, err = whoAmI(ctx, b); err != nil {
@@ -83,13 +87,13 @@ func (t *Target) Verify(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
+	if err := checkProtocol(ctx, t.Backend); err != nil {
+		return err
+	}
 	t.Root = root
 	t.User, err = whoAmI(ctx, t.Backend)
 	return err
 }
-
-// GetsOnlyNames reports whether the user's events omit all other changes.
-func (t *Target) GetsOnlyNames() bool { return getsOnlyNames(t.User) }
 
 // SplitPath returns the names of a path.
 func SplitPath(p string) []string {
@@ -97,15 +101,27 @@ func SplitPath(p string) []string {
 }
 
 // whoAmI returns the user's role on all buckets, if the Backend can report it.
-func whoAmI(ctx context.Context, b cluster.Backend) (l api.Login, err error) {
+func whoAmI(ctx context.Context, b cluster.Backend) (api.Login, error) {
 	who, ok := b.(interface {
 		WhoAmI(ctx context.Context) (api.Login, error)
 	})
 	if !ok {
-		return l, nil
+		return api.Login{}, nil
 	}
-	if l, err = who.WhoAmI(ctx); object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindNotSupported) {
-		return api.Login{}, nil // an older node, which admits only users with a role on all buckets
+	return who.WhoAmI(ctx)
+}
+
+// checkProtocol fails if the cluster has not finished its upgrade to 0.5.0, from which on it takes claims. The
+// request claims nothing. A user who may only read is refused in any case, and gets no delegations from such a cluster.
+func checkProtocol(ctx context.Context, b cluster.Backend) error {
+	claimer, ok := b.(pipeline.Delegated)
+	if !ok {
+		return nil
 	}
-	return l, err
+	_, err := claimer.Claim(api.WithHolder(ctx, &api.Holder{ID: strings.Repeat("f", 32)}), api.ClaimRequest{})
+	if object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindVersion) {
+		return object.Errorf(object.KindVersion, "the cluster has not finished its upgrade to 0.5.0 or later, which this mount needs: "+
+			"upgrade the nodes and run 'bucketdb cluster upgrade finish', or mount with the cluster's release")
+	}
+	return nil
 }

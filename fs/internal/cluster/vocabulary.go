@@ -62,8 +62,7 @@ func LacksVerdict(err error) bool { return IsOutage(err) || object.IsKind(err, o
 var ErrNotSent = errors.New("the change was not sent")
 
 // IsLegalName reports whether name can be a path component. Keys may have components that cannot ("",
-// ".", over 255 bytes). Nodes list those under aliases; the client hides any that an older node
-// lists verbatim.
+// ".", over 255 bytes). Nodes list those under aliases.
 func IsLegalName(name string) bool {
 	return name != "" && name != "." && name != ".." && len(name) <= object.MaxName && !strings.ContainsAny(name, "/\x00")
 }

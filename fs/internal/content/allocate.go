@@ -140,7 +140,7 @@ func (w *Writer) punchLocally(fl *File, off, length int64) bool {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	l := fl.dirty
-	if length == 0 || off+length > fl.base.Size || !w.ranges.available() || fl.flushing != nil || fl.draft != nil ||
+	if length == 0 || off+length > fl.base.Size || !w.Pipeline.WritesRanges() || fl.flushing != nil || fl.draft != nil ||
 		l.Cut >= 0 || len(l.Extents) > 0 || l.Attr.Mode != nil || fl.reserveIn != 0 && !fl.granted || len(l.Holes) >= maxDraftSpans {
 		return false
 	}

@@ -59,14 +59,12 @@ type Writer struct {
 	relieve  context.CancelFunc
 
 	warnedOfCrowd sync.Once
-	ranges        rangeRoute
 }
 
 // NewWriter returns a Writer. Call Run.
 func NewWriter(o WriterOptions) *Writer {
 	w := &Writer{WriterOptions: o, began: time.Now(), sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
 	w.bodyLimit.Store(simhook.Size(simhook.RequestBytes, int64(dirty.PieceSize)))
-	w.ranges.supported = o.Pipeline.WritesRanges()
 	return w
 }
 

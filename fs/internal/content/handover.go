@@ -121,7 +121,7 @@ func (r *Reader) Inherit(resume cluster.ResumeFunc, crashed bool) map[uint64]*Ha
 	}
 	changes := dirty.Inherit(t.arena)
 	for record, v := range journal.Inherited[journal.File](t.journal) {
-		if len(byFile[v.ID]) == 0 { // release 0.4.0 was closing it
+		if len(byFile[v.ID]) == 0 { // no handle is left to report its losses
 			if v.Losses > v.LossesSeen {
 				t.NoteLoss(v.Lost.Err())
 			}

@@ -1,8 +1,6 @@
 package content
 
 import (
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -49,13 +47,6 @@ func (r *RevertedFiles) Check(ino object.InodeID) error {
 // Empty reports whether no file is reverted.
 func (r *RevertedFiles) Empty() bool { return !r.nonempty.Load() }
 
-// All returns the files, some of which may have been removed since.
-func (r *RevertedFiles) All() []object.InodeID {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Collect(maps.Keys(r.records))
-}
-
 // Add marks a file as reverted.
 func (r *RevertedFiles) Add(ino object.InodeID, cause error) {
 	r.mu.Lock()
@@ -93,7 +84,6 @@ func (r *RevertedFiles) inherit() {
 // noteSize follows each change of records. The caller holds r.mu.
 func (r *RevertedFiles) noteSize() {
 	r.nonempty.Store(len(r.records) > 0)
-	r.journal.RequireReverted(len(r.records) > 0)
 }
 
 // beforeDrop must precede the drop of the file's unsent changes. The file stays usable if they concern

@@ -145,7 +145,7 @@ func (s *sender) run() error {
 	}
 	s.split = s.layer.Bytes > s.w.bodyLimit.Load()
 	if s.fitsOneBatch() {
-		if err := s.writeBatch(); !s.w.ranges.declined(err) {
+		if err := s.writeBatch(); !declinesRanges(err) {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (s *sender) send() error {
 		switch {
 		case err == nil && !s.job.spill:
 			return s.publish(s.layer.PendingAttr(), true)
-		case !draftUnavailable(err):
+		case !cluster.IsNoSpace(err): // otherwise two versions of the file do not fit
 			return err
 		}
 	}
@@ -178,12 +178,6 @@ func (s *sender) send() error {
 		}
 	}
 	return s.sendDirect()
-}
-
-// draftUnavailable reports whether err means that two versions of the file do not fit, or that a
-// node's release does not support drafts.
-func draftUnavailable(err error) bool {
-	return cluster.IsNoSpace(err) || object.IsKind(err, object.KindVersion) || object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindNotFound)
 }
 
 // toDraft writes the layer to the file's draft, creating that if needed. After an error the whole
@@ -211,7 +205,7 @@ func (s *sender) toDraft() error {
 	}
 	err = op.Parallel(maxSending, s.batches(d), func(batch []dirty.Extent) error {
 		return s.withSlot(func() error {
-			return sendBatch(&s.w.ranges, batch,
+			return sendBatch(s.w, batch,
 				func(extents []dirty.Extent) error { return s.batchToDraft(d.ID, extents) },
 				func(e dirty.Extent) error { return s.extentToDraft(d.ID, e) })
 		})

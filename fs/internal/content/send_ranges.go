@@ -3,8 +3,6 @@ package content
 import (
 	"context"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
@@ -16,8 +14,6 @@ import (
 // Several extents or holes travel in one request. See "Scattered writes" in fs/DESIGN.md.
 
 const (
-	// rangesRetry is how long the client sends single ranges after a node lacked the route.
-	rangesRetry = time.Minute
 	// largeExtent is the size from which an extent of a draft is worth its own request and chunk.
 	largeExtent = 512 << 10
 	// maxBatchSpans bounds the extents of a batch plus the draft's spans between them, which leaves
@@ -25,25 +21,10 @@ const (
 	maxBatchSpans = 3 * api.MaxRanges / 2
 )
 
-// rangeRoute tracks whether the cluster takes several ranges in one request.
-type rangeRoute struct {
-	supported bool // the Backend has the methods
-	missingAt atomic.Pointer[time.Time]
-}
-
-func (r *rangeRoute) available() bool {
-	at := r.missingAt.Load()
-	return r.supported && (at == nil || time.Since(*at) > rangesRetry)
-}
-
-// declined reports whether err leaves it open to send the ranges in another way.
-func (r *rangeRoute) declined(err error) bool {
+// declinesRanges reports whether err leaves it open to send the ranges in another way.
+func declinesRanges(err error) bool {
 	switch object.KindOf(err) {
-	case object.KindNotSupported, object.KindNotFound:
-		now := time.Now()
-		r.missingAt.Store(&now)
-		return true
-	case object.KindTooLarge, object.KindPrecondition, object.KindConflict, object.KindVersion:
+	case object.KindTooLarge, object.KindPrecondition, object.KindConflict:
 		return true
 	}
 	return cluster.IsNoSpace(err) // single writes are credited with what they overwrite
@@ -70,7 +51,7 @@ func (w *Writer) writeRanges(ctx context.Context, ino object.InodeID, extents []
 func (s *sender) fitsOneBatch() bool {
 	l := s.layer
 	return len(l.Extents) > 1 && len(l.Extents) <= api.MaxRanges && !s.split && !s.job.spill && !l.HasAppends() &&
-		l.Cut < 0 && l.Grow == 0 && s.fl.currentDraft() == nil && s.w.ranges.available()
+		l.Cut < 0 && l.Grow == 0 && s.fl.currentDraft() == nil && s.w.Pipeline.WritesRanges()
 }
 
 // writeBatch sends the whole layer to the file in one request.
@@ -90,7 +71,7 @@ func (s *sender) writeBatch() error {
 // batches groups the layer's extents into requests to the draft d.
 func (s *sender) batches(d *dirty.Draft) [][]dirty.Extent {
 	limit := dirty.BatchLimit{Extents: 1}
-	if s.w.ranges.available() {
+	if s.w.Pipeline.WritesRanges() {
 		limit = dirty.BatchLimit{Extents: api.MaxRanges, Spans: maxBatchSpans, Bytes: int(s.w.bodyLimit.Load()), Large: largeExtent}
 	}
 	return d.Batches(s.layer.Extents, limit)
@@ -106,16 +87,16 @@ func (s *sender) batchToDraft(draft object.InodeID, extents []dirty.Extent) erro
 
 // sendBatch sends items together. If the cluster declines that, it sends them in halves or one by
 // one.
-func sendBatch[T any](route *rangeRoute, items []T, together func([]T) error, single func(T) error) error {
-	if len(items) > 1 && route.available() {
+func sendBatch[T any](w *Writer, items []T, together func([]T) error, single func(T) error) error {
+	if len(items) > 1 && w.Pipeline.WritesRanges() {
 		err := together(items)
 		if half := len(items) / 2; object.IsKind(err, object.KindTooLarge) {
-			if err := sendBatch(route, items[:half], together, single); err != nil {
+			if err := sendBatch(w, items[:half], together, single); err != nil {
 				return err
 			}
-			return sendBatch(route, items[half:], together, single)
+			return sendBatch(w, items[half:], together, single)
 		}
-		if !route.declined(err) {
+		if !declinesRanges(err) {
 			return err
 		}
 	}
@@ -160,7 +141,7 @@ func (s *sender) punchHoles() error {
 		})
 	}
 	for holes := range slices.Chunk(s.layer.Holes, api.MaxRanges) {
-		if err := sendBatch(&s.w.ranges, holes, together, single); err != nil {
+		if err := sendBatch(s.w, holes, together, single); err != nil {
 			return err
 		}
 	}

@@ -34,8 +34,6 @@ const (
 	maxUnlinked = 64
 	// reconnectDelay is the delay between attempts to open the event stream.
 	reconnectDelay = 500 * time.Millisecond
-	// refusedDelay replaces it after a node, which may be older, refused a stream of names.
-	refusedDelay = 30 * time.Second
 )
 
 // Always is the log index of an invalidation that nothing supersedes.
@@ -105,9 +103,6 @@ func (f *Follower) Run() {
 		if err != nil && f.Context.Err() == nil {
 			f.Log.Debug("the event stream broke; names and attributes expire by TTL until it reconnects", "error", err)
 		}
-		if f.Cache.NamesOnly && object.IsKind(err, object.KindPermission) {
-			delay = refusedDelay
-		}
 		_ = wait.Sleep(f.Context, delay) // the loop checks ctx
 	}
 }
@@ -134,9 +129,6 @@ func (f *Follower) follow(first bool) error {
 		f.Observe(api.Event{Kind: api.EventGap}, false)
 	}
 	defer f.listening.Store(false)
-	if f.Cache.NamesOnly {
-		return f.followNames(stream)
-	}
 	f.Cache.StreamOpen.Store(true)
 	defer f.Cache.StreamOpen.Store(false)
 	silent := time.AfterFunc(metacache.ShortTTL, f.streamStalled)
@@ -159,24 +151,6 @@ func (f *Follower) follow(first bool) error {
 			f.Cache.StreamCurrent.Store(true)
 		}
 		f.Handle(e)
-	}
-}
-
-// followNames drops the names that other clients change. Such a stream omits other changes, so the
-// mount relies on its TTL as if it had none.
-func (f *Follower) followNames(stream cluster.EventStream) error {
-	f.forgetAnnounced()
-	for {
-		switch e, err := stream.Next(); {
-		case err != nil:
-			return err
-		case e.Kind == api.EventEntry:
-			f.Handle(e)
-		case e.Kind == api.EventGap:
-			if f.forgetAnnounced(); f.Observe != nil {
-				f.Observe(e, false)
-			}
-		}
 	}
 }
 

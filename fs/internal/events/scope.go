@@ -52,7 +52,7 @@ func newScope() scope {
 // open opens the stream that the client needs.
 func (f *Follower) open() (stream cluster.EventStream, err error) {
 	s, whole := &f.scope, true
-	if b, ok := f.Backend.(cluster.BucketStreamer); ok && f.Bucket != 0 && !f.Cache.LacksLabels && len(s.listOutside()) == 0 {
+	if b, ok := f.Backend.(cluster.BucketStreamer); ok && f.Bucket != 0 && len(s.listOutside()) == 0 {
 		stream, whole, err = b.BucketEvents(f.Context, f.Bucket)
 	} else {
 		stream, err = f.Backend.Events(f.Context)

@@ -27,7 +27,7 @@ func (s *Snapshots) FindRoot(caller context.Context, dir object.InodeID, old *No
 	}
 	l, err := s.list(ctx, b)
 	switch {
-	case object.IsKind(err, object.KindNotSupported), object.IsKind(err, object.KindPermission), err == nil && len(l.all) == 0:
+	case object.IsKind(err, object.KindPermission), err == nil && len(l.all) == 0:
 		return nil, cluster.ErrNoEntry
 	case err != nil:
 		return nil, err

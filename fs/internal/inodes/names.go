@@ -110,16 +110,6 @@ func (t *Table) Hints(ino object.InodeID) []object.Spot {
 	return hints
 }
 
-// OpenAt returns the inode at a name if it is open or has unflushed changes, and otherwise 0.
-func (t *Table) OpenAt(at object.Spot) object.InodeID {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if n := t.m[t.names[at]]; n == nil || !n.open {
-		return 0
-	}
-	return t.names[at]
-}
-
 // BeginRename adds the destination of a rename in flight to the file's hints.
 func (t *Table) BeginRename(from, to object.Spot, exchange bool) {
 	t.mu.Lock()

@@ -6,8 +6,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
 )
 
-// The bytes of unsent changes are in the journal's own file, since a keeper of release 0.4.0 takes no
-// further one. A block is a run of segments that begins with blockMark in place of a cell's size.
+// The bytes of unsent changes are in the journal's own file. A block is a run of segments that begins
+// with blockMark in place of a cell's size.
 const (
 	// BlockBytes is the size of a Block's data.
 	BlockBytes = 8 << 20
@@ -54,12 +54,11 @@ func (j *Journal) NewBlock() (Block, bool) {
 		j.giveUp(err)
 		return Block{}, false
 	}
-	j.noteChanges()
 	shm.Word(j.memory.Segments[first], wordSize).Store(blockMark)
 	return j.addBlock(first), true
 }
 
-// SealEmpty is Seal for a journal without unsent changes. Any release can take that one over.
+// SealEmpty is Seal for a journal without unsent changes. It frees the memory of the blocks.
 func (j *Journal) SealEmpty() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -73,5 +72,4 @@ func (j *Journal) SealEmpty() {
 		}
 		shm.Word(run, wordSize).Store(0)
 	}
-	j.word(wordConditions).And(^uint32(hasChanges))
 }

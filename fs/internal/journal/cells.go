@@ -12,7 +12,7 @@ import (
 
 // A segment is a row of cells. A cell begins with its size, which never changes, and a label: the kind
 // and the length of its value, or 0 if it is free. The value is followed by a trailer, with a checksum and
-// a state. Release 0.4.0 neither writes nor reads trailers.
+// a state.
 const (
 	wordSize = iota
 	wordLabel

@@ -7,9 +7,12 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
 )
@@ -18,24 +21,26 @@ import (
 const (
 	wordGeneration = iota + 2 // counts the workers
 	wordConditions            // has the flags below
-	wordNew                   // a cell that, once it has a label, replaces
-	wordOld                   // this one, for a worker that knows no checksums
-	wordDigest                // the sum of all records' checksums; storing it commits a Tx
-	wordChecked               // is wordGeneration, unless the last worker knew no checksums
+	_                         // two words that only release 0.4.0 reads
+	_
+	wordDigest  // the sum of all records' checksums; storing it commits a Tx
+	wordChecked // is wordGeneration, unless the last worker is of release 0.4.0
 
 	headerBytes = 32
 )
 
-// A worker refuses a journal with a condition that it does not know. Release 0.4.0 refuses each.
+// A worker refuses a journal with a condition that it does not know.
 const (
 	incomplete  = 1 << iota // a value could not be stored
-	hasReverted             // a worker that ignores Reverted would serve outdated files
-	hasChanges              // it may have blocks, layers and steps
+	hasReverted             // set by release 0.5.0, and needs nothing
+	hasChanges              // it may have blocks, layers and steps; always set, so that release 0.4.0 refuses it
 	damaged                 // records are missing
 )
 
 var (
 	errNewer      = errors.New("the mount's state needs a newer BucketDB; mount again to use this one")
+	errOlder      = errors.New("the mount runs a release before 0.5.0, which cannot hand it to this one; unmount it, and mount again")
+	errBatches    = errors.New("the mount has queued calls that only release 0.5.0 can send; let that store them, and finish the cluster's upgrade to 0.5.0")
 	errIncomplete = errors.New("the mount's journal is incomplete, because it could not grow")
 )
 
@@ -65,6 +70,27 @@ type Journal struct {
 
 // Open begins the next generation in a file of package shm. No other process may still change it.
 func Open(fd int, log *slog.Logger) (*Journal, error) {
+	j, err := attach(fd, log)
+	if err != nil {
+		return nil, err
+	}
+	if err = j.Check(); err == nil {
+		j.load()
+		err = j.checkSteps()
+	}
+	if err != nil {
+		j.memory.Close()
+		return nil, err
+	}
+	j.word(wordConditions).Or(hasChanges)
+	j.generation = j.word(wordGeneration).Add(1) - 1
+	j.word(wordChecked).Store(j.generation + 1)
+	runtime.AddCleanup(j, (*shm.Memory).Close, j.memory)
+	return j, nil
+}
+
+// attach maps a journal's file, and reads nothing.
+func attach(fd int, log *slog.Logger) (*Journal, error) {
 	memory, err := shm.Open(fd)
 	if err == nil && len(memory.Segments) == 0 {
 		_, err = memory.Grow(1)
@@ -74,17 +100,30 @@ func Open(fd int, log *slog.Logger) (*Journal, error) {
 	}
 	j := &Journal{log: log, cells: cells{memory: memory, end: headerBytes}, header: memory.Segments[0], inherited: map[kind][]Record{}}
 	j.single.Journal = j
-	if err = j.Check(); err == nil {
-		err = j.load()
-	}
-	if err != nil {
-		memory.Close()
-		return nil, err
-	}
-	j.generation = j.word(wordGeneration).Add(1) - 1
-	j.word(wordChecked).Store(j.generation + 1)
-	runtime.AddCleanup(j, (*shm.Memory).Close, memory)
 	return j, nil
+}
+
+// CheckWorker fails if the worker that is using a journal's file is older than 0.5.0. It changes nothing.
+func CheckWorker(fd int) error {
+	header := make([]byte, headerBytes)
+	if _, err := unix.Pread(fd, header, 0); err != nil {
+		return os.NewSyscallError("pread", err)
+	}
+	if shm.Word(header, wordChecked).Load() != shm.Word(header, wordGeneration).Load() {
+		return errOlder
+	}
+	return nil
+}
+
+// checkSteps fails if an inherited step relies on a claim for batches, under which no log may be sent.
+func (j *Journal) checkSteps() error {
+	for _, r := range j.inherited[kindStep] {
+		var v Step
+		if Decode(j.value(r), &v); v.InBatch {
+			return errBatches
+		}
+	}
+	return nil
 }
 
 func (j *Journal) word(index int) *atomic.Uint32 { return shm.Word(j.header, index) }
@@ -152,22 +191,6 @@ func (j *Journal) IsDamaged() bool { return j != nil && j.word(wordConditions).L
 
 // NoteDamage records that a value refers to something that is missing or has changed.
 func (j *Journal) NoteDamage() { j.word(wordConditions).Or(damaged) }
-
-// RequireReverted sets whether a successor must understand Reverted.
-func (j *Journal) RequireReverted(required bool) {
-	if j == nil {
-		return
-	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	switch conditions := j.word(wordConditions); {
-	case j.IsSealed():
-	case required:
-		conditions.Or(hasReverted)
-	default:
-		conditions.And(^uint32(hasReverted))
-	}
-}
 
 // Seal leaves the journal to a successor. Later changes are ignored.
 func (j *Journal) Seal() {

@@ -44,6 +44,15 @@ func open(t testing.TB, f *os.File) *Journal {
 	return j
 }
 
+// loaded is open without its checks, which refuse the step of unsentSamples.
+func loaded(t testing.TB, f *os.File) *Journal {
+	j, err := attach(int(f.Fd()), quiet)
+	check(t, err)
+	t.Cleanup(j.memory.Close)
+	j.load()
+	return j
+}
+
 // samples has a value of each kind, as testdata/version1 does.
 func samples() []Value {
 	at, lock := object.Spot{Dir: 5, Name: "caf\xe9"}, object.Lock{Class: object.LockPOSIX, Owner: 1 << 63, Exclusive: true, First: 3, Last: object.LastByte, PID: 4}
@@ -91,19 +100,26 @@ func TestJournalOfVersion1Opens(t *testing.T) {
 	}
 	fixture, err := os.ReadFile("testdata/version1")
 	check(t, err)
-	for _, j := range []*Journal{open(t, fileWith(t, fixture)), open(t, file)} {
+	recorded, err := attach(int(fileWith(t, fixture).Fd()), quiet)
+	check(t, err)
+	for _, r := range recorded.scan() { // they have no checksums
+		k := kind(recorded.label(r).Load() >> lengthBits)
+		recorded.inherited[k] = append(recorded.inherited[k], r)
+	}
+	successor := open(t, file)
+	for _, j := range []*Journal{recorded, successor} {
 		for _, want := range samples() {
 			if got := stored(j, want); !reflect.DeepEqual(got, []Value{want}) {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
 		}
-		if j.NewID() <= written.NewID() {
-			t.Error("a successor repeats an ID")
-		}
+	}
+	if successor.NewID() <= written.NewID() {
+		t.Error("a successor repeats an ID")
 	}
 }
 
-// Release 0.4.0 skips these kinds, so they need no version of their own.
+// No fixture has these kinds.
 func TestLaterKindsKeepTheirEncoding(t *testing.T) {
 	for encoded, v := range map[string]Value{"\x14\x05write\x02/f": &CrashLoss{"write", "/f"}, "\x15\xac\x02": &Reverted{300},
 		"\x16\x07\x02\x08\x09": &Omitted{7, []uint64{8, 9}}, "\x17\x01b\x01\x01a": &Cluster{"b", []string{"a"}}} {
@@ -113,14 +129,13 @@ func TestLaterKindsKeepTheirEncoding(t *testing.T) {
 	}
 }
 
-// Release 0.4.0 ignores what follows the fields that it knows.
 func TestOriginEndsWithItsCluster(t *testing.T) {
 	if got := string(Encode(&Origin{Cluster: "id"})); !strings.HasSuffix(got, "\x02id") {
 		t.Errorf("the origin is %q", got)
 	}
 }
 
-// unsentSamples has a value of each kind that release 0.4.0 lacks or has fewer fields of, as testdata/version1-unsent does.
+// unsentSamples has a value of each kind that samples lacks or has fewer fields of, as testdata/version1-unsent does.
 func unsentSamples() []Value {
 	token, data, span := Token{object.ClientID{1, 200}, 2, 3}, Bytes{4, 128, 5, 6}, Span{7, 8}
 	attr := Attr{new(uint32(1)), new(uint32(0)), nil, new(int64(2)), new(int64(-3)), nil}
@@ -130,8 +145,8 @@ func unsentSamples() []Value {
 		&Layer{1, 2, -1, 3, 4, 5, 6, attr, 7, true, Progress{1, 2, true, false, true, false, token, true, false, 3, span, 4, false}},
 		&Extent{1, 2, true, data}, &Breaks{1, []int{2, 3}}, &Overwrite{1}, &Spans{1, 2, 3, []Span{span}}, &Draft{1, 2, -1, 3},
 		&Step{1, "op", "a", "b", "c", "d", "e", 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, attr, []Span{span}, data, true, false, true, 15,
-			object.TypeSymlink, 16, 17, 18, 19, 20, "f", true, true, StoredDir{21, 22, 23}},
-		&Log{1, []StepToken{{2, token}}, 3, []StoredDir{{4, 5, 6}}},
+			object.TypeSymlink, 16, 17, 18, 19, 20, "f", true, true},
+		&Log{1, []StepToken{{2, token}}},
 		&Call{1, 2, token, "{}"}, &Holder{"a", "b", 1, 2}, &Grant{"a"}, &Discarding{}, &Failure{1, Error{2, "a"}},
 		&Thread{1, Walks{Retries: []Walk{{Thread: 2}}}, Walks{Grants: []Walk{{Found: 3}}}},
 		&Locks{File: 1, Releasing: []object.Lock{{Owner: 2, Last: 3}}},
@@ -170,7 +185,7 @@ func TestUnsentChangesOfVersion1Open(t *testing.T) {
 	}
 	fixture, err := os.ReadFile(path)
 	check(t, err)
-	for _, j := range []*Journal{open(t, fileWith(t, fixture)), open(t, file)} {
+	for _, j := range []*Journal{loaded(t, fileWith(t, fixture)), loaded(t, file)} {
 		for _, want := range unsentSamples() {
 			if got := stored(j, want); !reflect.DeepEqual(got, []Value{want}) || j.IsDamaged() {
 				t.Errorf("got %+v, want %+v", got, want)
@@ -189,48 +204,42 @@ func TestEachChangedByteIsDamageOrHarmless(t *testing.T) {
 		check(t, errors.Join(file.Truncate(0), file.Truncate(shm.SegmentBytes)))
 		_, err := file.WriteAt(changed, 0)
 		check(t, err)
-		j, err := Open(int(file.Fd()), quiet)
-		if err != nil { // a condition that no worker knows
-			continue
-		}
+		j := loaded(t, file)
 		for _, want := range unsentSamples() {
 			if got := stored(j, want); !reflect.DeepEqual(got, []Value{want}) && (len(got) > 0 || !j.IsDamaged()) {
 				t.Errorf("with byte %d changed, it has %+v", at, got)
 			}
 		}
-		if j.IsDamaged() != open(t, file).IsDamaged() {
+		if j.IsDamaged() != loaded(t, file).IsDamaged() {
 			t.Errorf("with byte %d changed, the next successor judges otherwise", at)
 		}
 	}
 }
 
-// A worker of release 0.4.0 counts its generation, and writes cells without a trailer.
-func TestJournalPassesThroughRelease040(t *testing.T) {
+func TestNoJournalPassesToOrFromRelease040(t *testing.T) {
+	fixture, err := os.ReadFile("testdata/version1")
+	check(t, err)
+	if err := CheckWorker(int(fileWith(t, fixture).Fd())); err != errOlder {
+		t.Errorf("the check of its worker returns %v", err)
+	}
 	file := fileWith(t, nil)
 	j := open(t, file)
-	var layer Record
-	j.Put(&layer, &Layer{})
-	block, _ := j.NewBlock()
-	copy(block.Data, bytes.Repeat([]byte{1}, BlockBytes))
-	if j.word(wordConditions).Load() == 0 {
-		t.Error("release 0.4.0 would ignore the changes")
+	check(t, CheckWorker(int(file.Fd())))
+	if j.SealEmpty(); j.word(wordConditions).Load() == 0 {
+		t.Error("release 0.4.0 would take the journal over")
 	}
-	j.Remove(&layer)
-	j.SealEmpty()
-	for _, segment := range j.memory.Segments[1:] {
-		if size := shm.Word(segment, wordSize).Load(); size != 0 || j.word(wordConditions).Load() != 0 {
-			t.Fatalf("release 0.4.0 would find a cell of %d bytes, and the conditions %d", size, j.word(wordConditions).Load())
-		}
+}
+
+func TestJournalWithBatchesIsRefusedAndKept(t *testing.T) {
+	file := fileWith(t, nil)
+	j := open(t, file)
+	j.Put(new(Record), &Step{Number: 1, InBatch: true})
+	before := slices.Clone(j.header[:j.end])
+	if _, err := Open(int(file.Fd()), quiet); err != errBatches {
+		t.Errorf("opening it returns %v", err)
 	}
-	j.word(wordGeneration).Add(1)
-	value := Encode(&Grant{"7 bytes"})
-	r, err := j.allocate(cellHeader + len(value))
-	check(t, err)
-	j.label(r).Store(uint32(kindGrant)<<lengthBits | uint32(copy(j.cell(r)[cellHeader:], value)))
-	for range 2 {
-		if next := open(t, file); next.IsDamaged() || !reflect.DeepEqual(stored(next, &Grant{}), []Value{&Grant{"7 bytes"}}) {
-			t.Errorf("it has %+v, and is damaged: %t", stored(next, &Grant{}), next.IsDamaged())
-		}
+	if !bytes.Equal(j.header[:j.end], before) {
+		t.Error("the journal has changed")
 	}
 }
 

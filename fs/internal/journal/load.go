@@ -7,23 +7,15 @@ import (
 )
 
 // load finds the records and the blocks that the last worker has left, and ends its last commit.
-func (j *Journal) load() error {
-	records := j.scan()
-	if j.word(wordChecked).Load() == j.word(wordGeneration).Load() || j.word(wordConditions).Load()&hasChanges != 0 {
-		records = j.verify(records)
-	} else if err := j.addTrailers(records); err != nil {
-		return err
-	}
+func (j *Journal) load() {
 	var digest uint32
-	for _, r := range records {
+	for _, r := range j.verify(j.scan()) {
 		if label := j.label(r).Load(); label != 0 {
 			digest += j.trailer(r).sum()
 			j.inherited[kind(label>>lengthBits)] = append(j.inherited[kind(label>>lengthBits)], r)
 		}
 	}
-	j.word(wordOld).Store(0)
 	j.word(wordDigest).Store(digest)
-	return nil
 }
 
 // scan lists the blocks and the free cells, and returns the other cells.
@@ -84,29 +76,4 @@ func (j *Journal) verify(records []Record) []Record {
 		j.NoteDamage()
 	}
 	return slices.DeleteFunc(records, func(r Record) bool { return !j.settle(r, dropped) })
-}
-
-// addTrailers gives checksums to the records of a worker that knew none. It moves those that lack the room.
-func (j *Journal) addTrailers(records []Record) error {
-	next, old := Record(j.word(wordNew).Load()), Record(j.word(wordOld).Load())
-	if slices.Contains(records, old) && slices.Contains(records, next) { // a replacement was interrupted
-		j.release(old)
-	}
-	for i, r := range records {
-		j.word(wordOld).Store(0)
-		switch label := j.label(r).Load(); {
-		case label == 0:
-		case j.hasTrailer(r):
-			j.trailer(r).set(checksum(r, label, j.value(r)), kept)
-		default:
-			moved, _, err := j.fill(label, j.value(r), kept)
-			if err != nil {
-				return err
-			}
-			j.publish(moved, label, r)
-			j.release(r)
-			records[i] = moved
-		}
-	}
-	return nil
 }

@@ -65,9 +65,7 @@ func (j *Journal) commit(tx *Tx) {
 	for _, r := range j.staged {
 		j.settle(r, removing)
 	}
-	if j.staged = j.staged[:0]; j.word(wordOld).Load() != 0 {
-		j.word(wordOld).Store(0)
-	}
+	j.staged = j.staged[:0]
 	if j.AfterCommit != nil {
 		j.AfterCommit()
 	}
@@ -83,10 +81,7 @@ func (j *Journal) stage(w write, value []byte) (change uint32) {
 			j.giveUp(err)
 			return 0
 		}
-		if w.kind == kindLayer || w.kind == kindStep {
-			j.noteChanges()
-		}
-		j.publish(next, label, old)
+		j.label(next).Store(label)
 		j.staged = append(j.staged, next)
 	}
 	if *w.record = next; old == 0 {
@@ -101,15 +96,6 @@ func (j *Journal) stage(w write, value []byte) (change uint32) {
 	return change
 }
 
-// publish gives a cell its label. old is the one that it replaces, or 0.
-func (j *Journal) publish(r Record, label uint32, old Record) {
-	if old != 0 {
-		j.word(wordNew).Store(uint32(r))
-		j.word(wordOld).Store(uint32(old))
-	}
-	j.label(r).Store(label)
-}
-
 // settle frees a cell that has one state, and otherwise keeps it. It reports whether that has a value.
 func (j *Journal) settle(r Record, dropped byte) bool {
 	if j.label(r).Load() == 0 {
@@ -122,11 +108,4 @@ func (j *Journal) settle(r Record, dropped byte) bool {
 	}
 	*state = kept
 	return true
-}
-
-// noteChanges keeps out the workers that would ignore unsent changes.
-func (j *Journal) noteChanges() {
-	if conditions := j.word(wordConditions); conditions.Load()&hasChanges == 0 {
-		conditions.Or(hasChanges)
-	}
 }

@@ -78,7 +78,7 @@ type Origin struct {
 	// These are as in api.Login.
 	User, Role       string
 	Required, Labels bool
-	// Cluster is the ID that the mount's cluster had when the worker began. Release 0.4.0 leaves it out.
+	// Cluster is the ID that the mount's cluster had when the worker began.
 	Cluster string
 }
 
@@ -182,7 +182,7 @@ func (*Replayer) kind() kind        { return kindReplayer }
 func (v *Replayer) fields(c *codec) { number(c, &v.Process, &v.Thread) }
 
 // Walks has system calls that are between two requests. As a record it has all of them, and supersedes each
-// Thread, which release 0.4.0 does not know.
+// Thread.
 type Walks struct {
 	Repeats, Retries []Walk // second walks after ESTALE, as the check of paths and opens track them
 	Grants           []Walk // threads that have just given a privilege to the file Found

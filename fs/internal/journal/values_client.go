@@ -93,7 +93,6 @@ type File struct {
 	Reported                         uint8
 	Lost                             Error
 
-	// Release 0.4.0 leaves these out.
 	LossesSynced                           uint64
 	ReserveIn                              object.InodeID
 	Granted, Uncovered, Overdue, Replacing bool
@@ -104,8 +103,8 @@ func (v *File) fields(c *codec) {
 	number(c, (*uint64)(&v.ID), &v.Version, &v.Ticket, &v.Losses, &v.LossesAtOpen, &v.LossesSeen)
 	number(c, &v.Size)
 	number(c, &v.Mode, &v.UID, &v.GID)
-	var unsent bool // a worker of release 0.4.0 does not retire with such a file
-	c.flags(&unsent, &v.Mapped)
+	var unused bool // its place is part of the encoding
+	c.flags(&unused, &v.Mapped)
 	number(c, &v.Reported)
 	v.Lost.fields(c)
 	number(c, &v.LossesSynced, (*uint64)(&v.ReserveIn))
@@ -129,7 +128,7 @@ type Publication struct {
 	File    object.InodeID
 	Session object.ClientID
 	Request string // an api.Publish, as JSON
-	// ChosenMtime says that a program has set the request's mtime. Release 0.4.0 leaves it out.
+	// ChosenMtime says that a program has set the request's mtime.
 	ChosenMtime bool
 }
 
@@ -160,8 +159,7 @@ type Listing struct {
 	ID, CallsSeen uint64
 	From          Place   // where it entered its page
 	Places        []Place // those of that page
-	// Omits says that its Omitted values count. Release 0.4.0 leaves those behind when it rewinds the
-	// listing, and drops this field.
+	// Omits says that its Omitted values count.
 	Omits bool
 }
 
@@ -259,7 +257,7 @@ func (*Losses) kind() kind        { return kindLosses }
 func (v *Losses) fields(c *codec) { c.flags(&v.Overflow) }
 
 // Dropped counts the closed files that have lost changes: those that no call has reported, those whose
-// close has, and those that only a sync of the mount has. Release 0.4.0 leaves the last out.
+// close has, and those that only a sync of the mount has.
 type Dropped [3]struct {
 	Count int
 	Cause Error

@@ -182,9 +182,8 @@ type Step struct {
 	Target                        string
 	Exclusive                     bool
 
-	// InBatch says that it is sent in a batch of release 0.4.0, which expects Dir to be as Stored.
+	// InBatch says that a worker of 0.5.0 has queued it for a batch, which Open refuses.
 	InBatch bool
-	Stored  StoredDir
 }
 
 func (*Step) kind() kind { return kindStep }
@@ -201,31 +200,12 @@ func (v *Step) fields(c *codec) {
 		number(c, &v.Mode, &v.UID, &v.GID, &v.Rdev, &v.Umasked)
 		c.text(&v.Target)
 	}
-	if v.InBatch {
-		v.Stored.fields(c)
-	}
-}
-
-// StoredDir is the last committed state of a directory.
-type StoredDir struct {
-	ID     object.InodeID
-	Change uint64
-	Ctime  int64
-}
-
-func (v *StoredDir) fields(c *codec) {
-	number(c, (*uint64)(&v.ID), &v.Change)
-	number(c, &v.Ctime)
 }
 
 // Log is the state of sending the Steps.
 type Log struct {
 	Ended  uint64 // the steps up to this number have ended
 	Tokens []StepToken
-	// For batches, Whole is how many steps were first sent under the token of the first, and Stored
-	// overrides what the steps have.
-	Whole  int
-	Stored []StoredDir
 }
 
 // StepToken is the token of the Step with a number.
@@ -241,8 +221,6 @@ func (v *Log) fields(c *codec) {
 		number(c, &t.Number)
 		t.Token.fields(c)
 	})
-	number(c, &v.Whole)
-	list(c, &v.Stored, (*StoredDir).fields)
 }
 
 // Call is a call in progress that must not take effect twice. It has taken effect with a Result, unless it

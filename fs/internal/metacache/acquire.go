@@ -25,8 +25,6 @@ const (
 	maxDemands = 4096
 	// A directory that was refused is not asked for during a pause that doubles between these.
 	minPause, maxPause = 250 * time.Millisecond, 16 * time.Second
-	// unsupportedPause is how long delegations are off after a node did not know them.
-	unsupportedPause = 30 * time.Second
 )
 
 // acquisitions is the state of asking for delegations.
@@ -34,17 +32,7 @@ type acquisitions struct {
 	acquiring map[object.InodeID]chan struct{} // closed when the directory's request has ended
 	watches   []*watch
 	demand    *simplelru.LRU[object.InodeID, *demand]
-	offUntil  time.Duration
-	supported bool // an acquisition was granted once, so every node accepts the name of a holder
-	support   Support
-}
-
-// Support is what the responses to acquisitions have shown of the cluster.
-type Support struct {
-	Granted     bool // it has granted the last one
-	Conditional bool // it evaluates the conditions of queued calls
-	Trees       bool // it takes a symbolic link in a batch
-	Log         bool // it takes any step, and covers linked files
+	granted   bool // an acquisition was, once; until then no request needs to name the holder
 }
 
 // demand describes the use of an undelegated directory.
@@ -103,18 +91,8 @@ func (c *Cache) demandOf(id object.InodeID) *demand {
 	return d
 }
 
-// enabled reports whether the cluster is assumed to know delegations.
-func (c *Cache) enabled() bool { return c.Client != nil && !c.mu.IsClosed() && c.Now() >= c.offUntil }
-
-// noteUnsupported turns delegations off for a while if err says that the node has none for this
-// client, and reports that. Such a request has done nothing.
-func (c *Cache) noteUnsupported(err error) bool {
-	unsupported := object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindVersion)
-	if unsupported {
-		c.offUntil = c.Now() + unsupportedPause
-	}
-	return unsupported
-}
+// enabled reports whether the cache asks for delegations.
+func (c *Cache) enabled() bool { return c.Client != nil && !c.mu.IsClosed() }
 
 // mayAcquire reports whether asking for a directory is likely to be of use.
 func (c *Cache) mayAcquire(id object.InodeID) bool {
@@ -159,9 +137,8 @@ func (c *Cache) acquireEach(ctx context.Context, ids []object.InodeID, cursor st
 	}
 	w := c.beginWatch()
 	ctx = api.WithLinks(api.WithHolder(ctx, &api.Holder{ID: c.holder}))
-	ahead := credit == hitCredit && c.support.Log
 	c.mu.Unlock()
-	if ahead {
+	if credit == hitCredit {
 		pages, err = c.Client.DelegateEach(ctx, ids, w.seq, limit)
 	} else {
 		pages = make([]*api.DelegatedPage, 1)
@@ -174,11 +151,9 @@ func (c *Cache) acquireEach(ctx context.Context, ids []object.InodeID, cursor st
 	close(done)
 	c.endWatch(w)
 	if err != nil {
-		c.noteUnsupported(err)
 		c.pause(ids[0])
 		return nil, err
 	}
-	c.support.Granted = len(partsOf(pages[0])) > 0 || ahead && c.support.Granted
 	for _, page := range pages {
 		id := object.InodeID(page.Dir.ID)
 		isNew := c.dirs[id] == nil
@@ -207,12 +182,12 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 	parts, usable := make([]part, 0, len(grants)), true
 	for _, p := range grants {
 		g, at := p.Grant, object.InodeID(p.ID)
-		if usable = usable && g != nil && !w.outdated(at); g == nil {
+		if usable = usable && g != nil && g.Log && !w.outdated(at); g == nil { // without Log it covers less than the cache assumes
 			continue
 		}
 		// The node has begun a lease, so its recalls need an answer even if the page is of no use.
 		ch := c.channelOf(g, at)
-		c.noteGrant(g)
+		c.granted = true
 		c.activate(ch, c.Now())
 		parts = append(parts, part{at, at.Partition(), p.Ways, p.Index, ch, g.Lease.Term})
 	}
@@ -263,11 +238,6 @@ func claimPauseOf(page *api.DelegatedPage) time.Duration {
 		millis = max(millis, g.ClaimPauseMillis)
 	}
 	return time.Duration(millis) * time.Millisecond
-}
-
-func (c *Cache) noteGrant(g *api.Delegation) {
-	s := &c.support
-	c.supported, s.Conditional, s.Trees, s.Log = true, s.Conditional || g.Conditional, s.Trees || g.Trees, s.Log || g.Log
 }
 
 // merge takes a page's entries, which are all that follow cursor up to the page's own.

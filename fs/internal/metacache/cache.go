@@ -40,10 +40,8 @@ type Options struct {
 	Journal *journal.Journal // may be nil
 	// MemoryBytes bounds the records, the prefetched files and the queued steps together.
 	MemoryBytes int64
-	// MaxTTL is how long a record without a delegation is valid. NamesOnly says that events report
-	// only changes to names. LacksLabels says that the user relies on no events, as it may get none.
-	MaxTTL                 time.Duration
-	NamesOnly, LacksLabels bool
+	// MaxTTL is how long a record without a delegation is valid.
+	MaxTTL time.Duration
 	// Now reads a clock that counts suspension.
 	Now func() time.Duration
 	// Begin returns the context of a request that no program waits for.
@@ -188,7 +186,7 @@ func (c *Cache) reset() {
 
 // asHolder returns the context of a request that must not end this holder's claims.
 func (c *Cache) asHolder(ctx context.Context) context.Context {
-	if !c.supported {
+	if !c.granted {
 		return ctx
 	}
 	return api.WithHolder(ctx, &api.Holder{ID: c.holder})

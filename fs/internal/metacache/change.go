@@ -44,8 +44,8 @@ type changedName struct {
 // Context names the holder, unless the change may reach what it cannot name, and so must recall like
 // anybody's: another name through an alias, or a linked file through a name that is not cached.
 func (ch *Change) Context(ctx context.Context, removesFiles bool) context.Context {
-	isBlind := func(n changedName) bool { return IsAlias(n.name) || removesFiles && ch.cache.support.Log && !n.known }
-	if !ch.cache.supported || slices.ContainsFunc(ch.names, isBlind) {
+	isBlind := func(n changedName) bool { return IsAlias(n.name) || removesFiles && !n.known }
+	if !ch.cache.granted || slices.ContainsFunc(ch.names, isBlind) {
 		return ctx
 	}
 	return api.WithHolder(ctx, ch.Holder)

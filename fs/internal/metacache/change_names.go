@@ -13,8 +13,7 @@ func (v View) BeginMkdir(at object.Spot) (_ *Change, seq uint64, install func(*a
 		if c.endWatch(w); resp == nil {
 			return false
 		}
-		c.support.Granted = resp.Page != nil && resp.Page.Grant != nil
-		return c.support.Granted && c.dirs[object.InodeID(resp.Attr.ID)] == nil && c.install(resp.Page, "", w) != nil
+		return resp.Page != nil && resp.Page.Grant != nil && c.dirs[object.InodeID(resp.Attr.ID)] == nil && c.install(resp.Page, "", w) != nil
 	}
 }
 
@@ -22,12 +21,6 @@ func (v View) BeginMkdir(at object.Spot) (_ *Change, seq uint64, install func(*a
 // request to read the inodes in it.
 func (v View) BeginRename(from, to object.Spot, f api.RenameFlags) (ch *Change, renamed func(*api.Renamed)) {
 	ch = v.Begin(0, from, to)
-	// Before it covered linked files, the leader did not notice a change of a file in another directory.
-	if moving := ch.names[0].before; moving != nil && from.Dir != to.Dir && !v.cache.support.Log {
-		if file := v.cache.files[moving.ID]; file != nil {
-			v.cache.uncover(file)
-		}
-	}
 	return ch, func(resp *api.Renamed) {
 		for _, dir := range resp.Dirs {
 			ch.Returned(dir.Inode())

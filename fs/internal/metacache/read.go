@@ -205,7 +205,7 @@ func (c *Cache) setAttr(n *object.Inode) {
 	}
 	switch f := c.files[n.ID]; {
 	case f == nil:
-	case n.Nlink != 1 && !c.support.Log || n.Names() == 0:
+	case n.Names() == 0:
 		c.uncover(f)
 	case f.attr == nil || f.attr.Change <= n.Change:
 		c.setFileAttr(f, n)
@@ -299,7 +299,7 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 	}
 	acquired, err := c.acquire(ctx, id, cursor, limit)
 	if err != nil {
-		if c.noteUnsupported(err) || object.IsKind(err, object.KindPermission) {
+		if object.IsKind(err, object.KindPermission) {
 			return nil, nil
 		}
 		return nil, err

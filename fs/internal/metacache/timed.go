@@ -64,8 +64,8 @@ type changeLog struct {
 type lastChange struct{ index, gen uint64 }
 
 // LongTTL reports whether the frontend caches for longer than ShortTTL, which is safe only while
-// events arrive. With LacksLabels the TTL is used as given.
-func (c *Cache) LongTTL() bool { return c.MaxTTL > ShortTTL && !c.LacksLabels }
+// events arrive.
+func (c *Cache) LongTTL() bool { return c.MaxTTL > ShortTTL }
 
 // TTL returns how long a response requested now may be cached.
 func (c *Cache) TTL() time.Duration {

@@ -47,11 +47,8 @@ func (c *Cache) Attach(w Writer) (View, *op.Monitor) {
 func (v View) Holder() string { return v.cache.holder }
 func (v View) Reset()         { v.cache.reset() }
 
-// Support returns what the cluster takes. IsEnabled is false for a while after NoteUnsupported has
-// reported that err is that of a node without delegations.
-func (v View) Support() Support               { return v.cache.support }
-func (v View) IsEnabled() bool                { return v.cache.enabled() }
-func (v View) NoteUnsupported(err error) bool { return v.cache.noteUnsupported(err) }
+// IsEnabled reports whether the cache asks for delegations.
+func (v View) IsEnabled() bool { return v.cache.enabled() }
 
 // Attr returns an inode's attributes, and File a covered file, with or without a lease, or nil.
 func (v View) Attr(ino object.InodeID) *object.Inode { return v.cache.cachedAttr(ino) }
@@ -101,9 +98,6 @@ func (v View) NoteUnqueued(ctx context.Context, id object.InodeID) bool {
 // see Change.Context.
 func (v View) Locate(ctx context.Context, at object.Spot) {
 	c := v.cache
-	if !c.support.Log { // no delegation covers linked files then, so no removal is blind
-		return
-	}
 	c.awaitAcquisition(ctx, at.Dir)
 	d := c.dirs[at.Dir]
 	if d == nil || d.complete || d.absent == at.Name || IsAlias(at.Name) || c.entry(d, at.Name) != nil || !c.mayAcquire(at.Dir) {

@@ -87,8 +87,6 @@ func (c *Cache) missingAhead() (ids []object.InodeID) {
 	from, most := c.dirs[c.walk.last], min(c.walk.credit, api.MaxDelegatedDirs)
 	if from == nil || most < leastCredit {
 		return nil
-	} else if !c.support.Log {
-		most = 1
 	}
 	seen, bytes := 0, int64(0)
 	for id := range c.following(from, func(parent *record) bool { return parent.walk.number == c.walk.number }) {

@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -84,9 +83,6 @@ func (p *Pipeline) claim(ctx context.Context, needed []wanted) (bool, error) {
 			return true, p.queue.AwaitTurn(ctx)
 		}
 	}
-	if p.queue.UsesBatches {
-		return p.claimForBatches(ctx, needed[0].dir), nil
-	}
 	all := p.planClaims(needed)
 	req, rounds := api.ClaimRequest{Dirs: make([]api.WantedClaim, len(all))}, make([]uint32, len(all))
 	files := make([][]*metacache.File, len(all))
@@ -96,13 +92,12 @@ func (p *Pipeline) claim(ctx context.Context, needed []wanted) (bool, error) {
 			files[i] = append(files[i], p.view.File(id))
 		}
 	}
-	var resp *api.Claimed
-	var err error
-	if p.requestClaims(ctx, func(ctx context.Context) { resp, err = p.Delegated.Claim(ctx, req) }); err != nil {
+	resp, err := p.requestClaims(ctx, req)
+	if err != nil {
 		needed[0].dir.claim.pausedUntil = p.now() + claimPause
 		return false, nil // the change reports an error
 	}
-	p.lowSpace, p.spaceKnown = resp.LowSpace, true
+	p.lowSpace = resp.LowSpace
 	for i, w := range all {
 		if !p.noteGranted(w.dir, rounds[i], resp.Dirs[i]) {
 			continue
@@ -117,11 +112,12 @@ func (p *Pipeline) claim(ctx context.Context, needed []wanted) (bool, error) {
 func (p *Pipeline) isPending(id object.InodeID) bool { return p.queue.Pending()[id] > 0 }
 
 // requestClaims sends the one request for claims that may be in flight, releasing mu meanwhile.
-func (p *Pipeline) requestClaims(ctx context.Context, send func(context.Context)) {
+func (p *Pipeline) requestClaims(ctx context.Context, req api.ClaimRequest) (resp *api.Claimed, err error) {
 	p.claiming, ctx = make(chan struct{}), p.view.AsHolder(ctx)
-	p.unlocked(func() { send(ctx) })
+	p.unlocked(func() { resp, err = p.Delegated.Claim(ctx, req) })
 	close(p.claiming)
 	p.claiming = nil
+	return resp, err
 }
 
 // noteGranted takes in the outcome for a directory, and reports whether its claim is held. round is that
@@ -145,25 +141,6 @@ func (p *Pipeline) noteGranted(d *dir, round uint32, outcome api.GrantedClaim) b
 }
 
 func (g *granted) note(id object.InodeID, index uint64) { g.indexes[id] = max(g.indexes[id], index) }
-
-// claimForBatches claims a directory in the way of release 0.4.0, and reserves inode IDs if none are left.
-func (p *Pipeline) claimForBatches(ctx context.Context, d *dir) bool {
-	host, round := d.host(), d.claim.round
-	ids := p.idsOf(host.Partition())
-	batch := api.Batch{Conditional: true, Reserve: p.idsLeft(host.Partition()) == 0 && !ids.requested,
-		Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(d.ID), Part: d.via(host)}}}
-	var resp *api.BatchApplied
-	var err error
-	p.requestClaims(ctx, func(ctx context.Context) { resp, err = p.Delegated.ApplyBatch(ctx, batch) })
-	var outcome api.GrantedClaim
-	if err == nil && cmp.Or(resp.Index, resp.Entry) != 0 {
-		outcome = api.GrantedClaim{Held: true, Claims: append(resp.Claims, api.DirectoryClaim{Dir: api.ID(host), Index: cmp.Or(resp.Index, resp.Entry)})}
-		if batch.Reserve && resp.Index != 0 {
-			ids.reserve(host.Partition(), resp.Index, p.now())
-		}
-	}
-	return p.noteGranted(d, round, outcome)
-}
 
 // sweepWithin has the unused claims returned after a delay, or sooner.
 func (p *Pipeline) sweepWithin(delay time.Duration) {

@@ -59,11 +59,7 @@ func (p *Pipeline) createDelegated(ctx context.Context, at object.Spot, node api
 	if !d.IsComplete() || d.claim.pausedUntil != 0 {
 		return nil, nil
 	}
-	out, err := p.createFile(ctx, d, at.Name, node)
-	if p.view.NoteUnsupported(err) {
-		return nil, nil
-	}
-	return out, err
+	return p.createFile(ctx, d, at.Name, node)
 }
 
 // noteSpace takes what the response to a create or an open for writing says of the disks. n may be nil.
@@ -71,7 +67,7 @@ func (p *Pipeline) noteSpace(n *object.Inode) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n != nil && n.Type == object.TypeRegular {
-		p.lowSpace, p.spaceKnown = n.Room != nil, true
+		p.lowSpace = n.Room != nil
 	}
 }
 
@@ -101,9 +97,7 @@ func (p *Pipeline) sendCreate(ctx context.Context, change *metacache.Change, at 
 func (p *Pipeline) mkdir(ctx context.Context, at object.Spot, node api.NewNode) (*Created, error) {
 	change, seq, install := p.view.BeginMkdir(at)
 	out, resp, err := p.sendCreate(ctx, change, at, api.DelegatedCreate{Node: node, Seq: seq})
-	if install(resp); p.view.NoteUnsupported(err) {
-		return nil, nil
-	}
+	install(resp)
 	return out, err
 }
 
@@ -128,7 +122,7 @@ func (p *Pipeline) createFile(ctx context.Context, d *dir, name string, node api
 		}
 		return nil, err
 	}
-	if resp.Claimed && in.Reserve {
+	if resp.Reserved && in.Reserve {
 		r.reserve(partition, out.Inode.Change, p.now())
 	} else if in.Reserve && !change.Holder.Retried.Load() {
 		d.claim.pausedUntil = p.now() + claimPause

@@ -96,11 +96,7 @@ func (h *holding) firstObstacle(n need) obstacle {
 			return o
 		}
 	}
-	switch support := h.view.Support(); {
-	case !support.Conditional:
-		return impassable
-	case h.queue.UsesBatches == support.Log:
-		return h.changeProtocol
+	switch {
 	case n.suits != nil && !n.suits():
 		return impassable
 	case n.inRequest && !h.queue.Passes(int(n.bytes)):
@@ -261,19 +257,4 @@ func (h *holding) fill(dir object.InodeID) obstacle {
 		}
 		return false, nil
 	}
-}
-
-// changeProtocol begins with the steps that the cluster takes, or goes on to all of them once its upgrade
-// is finished. A claim for batches is not enough for those.
-func (p *Pipeline) changeProtocol(ctx context.Context) (bool, error) {
-	for _, d := range p.dirs {
-		d.endClaim()
-	}
-	if p.queue.Has(p.queue.Newest()) {
-		return true, p.queue.AwaitTurn(ctx)
-	}
-	if p.queue.UsesBatches = !p.view.Support().Log; p.queue.UsesBatches {
-		p.Cache.Log.Info("until the cluster's upgrade is finished, --writeback queues only new files and directories")
-	}
-	return true, nil
 }

@@ -56,16 +56,12 @@ func (p *Pipeline) idsLeft(id object.PartitionID) int {
 func (p *Pipeline) requestIDs(d *dir) {
 	if r := p.idsOf(d.host().Partition()); !r.requested {
 		r.requested = true
-		p.queue.Push(&queue.Step{Step: api.Step{Op: api.StepReserve, Dir: api.ID(d.ID), Part: d.via(d.host())}, Holder: p.view.Holder()}, api.SeenState{})
+		p.queue.Push(&queue.Step{Step: api.Step{Op: api.StepReserve, Dir: api.ID(d.ID), Part: d.via(d.host())}, Holder: p.view.Holder()})
 	}
 }
 
 // awaitIDs waits for IDs for creates in d, releasing mu meanwhile.
 func (p *Pipeline) awaitIDs(ctx context.Context, d *dir) (bool, error) {
-	partition := d.host().Partition()
-	if p.queue.UsesBatches && !p.idsOf(partition).requested { // a batch cannot only reserve
-		return p.claim(ctx, []wanted{{dir: d}})
-	}
 	p.requestIDs(d)
 	return true, p.queue.AwaitTurn(ctx)
 }

@@ -8,7 +8,7 @@ import (
 // A step is merged into the last one where that leaves the same. Nothing depends on it but speed.
 
 // maxMergedBytes bounds the content of a step that has grown by merging. It fits any request.
-const maxMergedBytes = api.MaxBatchBytes * 3 / 4
+const maxMergedBytes = queue.SmallRequest * 3 / 4
 
 // merger returns the function that merges a step into the last one, or nil if it must follow that.
 func (p *Pipeline) merger(s *queue.Step) func(last *queue.Step) {

@@ -79,8 +79,7 @@ type Pipeline struct {
 	versions uint64 // the last provisional one
 	discards int    // counts the calls of Discard
 
-	lowSpace   bool // the disks are low, so that each change must get the cluster's verdict
-	spaceKnown bool // a response has shown whether that is so
+	lowSpace bool // the disks are low, so that each change must get the cluster's verdict
 }
 
 // New returns the pipeline to a cluster, as the writer of a new cache.

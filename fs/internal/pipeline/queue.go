@@ -37,7 +37,6 @@ func (h *holding) push(s *queue.Step) *object.Inode {
 		s.Dir = s.Inode
 	}
 	d := h.dir(object.InodeID(s.Dir))
-	stored := api.SeenState{Change: d.Attr().Change, Ctime: d.Attr().Ctime}
 	s.Holder, s.QuotaIn = h.view.Holder(), d.QuotaIn()
 	s.Seen, s.OverSeen, s.SourceSeen = h.seen(s.Inode), h.seen(s.Over), h.seen(s.Source)
 	if s.At == 0 {
@@ -63,7 +62,7 @@ func (h *holding) push(s *queue.Step) *object.Inode {
 	if merge != nil {
 		h.queue.Merge(merge)
 	} else {
-		h.queue.Push(s, stored)
+		h.queue.Push(s)
 	}
 	if h.OnQueued != nil {
 		h.OnQueued(s, h.queue.Newest())
@@ -95,31 +94,13 @@ func (p *Pipeline) pathOf(s *queue.Step) string {
 	return path.Join(p.PathOf(object.InodeID(s.Dir)), string(s.Name))
 }
 
-// accepts reports whether a step on held inodes can be queued. Until an upgrade is finished, that takes
-// one that a batch can express. s needs no more than its operation, inodes, names and content.
-func (p *Pipeline) accepts(s *queue.Step) bool {
-	switch {
-	case s.Destroys && !p.queue.MayDestroy():
-		return false
-	case !p.queue.UsesBatches:
-		return true
-	case s.Op == api.StepCreate:
-		return p.spaceKnown && (s.Node.Type != api.Type(object.TypeSymlink) || p.view.Support().Trees)
-	}
-	// Other clients do not notice that a directory's attributes are queued.
-	if d := p.dir(object.InodeID(s.Inode)); d != nil {
-		return s.Op == api.StepSetAttr && (d.claim.made || s.Attr.Mode == nil && s.Attr.UID == nil && s.Attr.GID == nil)
-	}
-	return p.merger(s) != nil && p.queue.Last().Op == api.StepCreate
-}
-
 // queueStep holds what a step needs, and pushes it. build returns the step once all is cached, or nil if
 // the call cannot be queued. It may be called several times.
 func (p *Pipeline) queueStep(ctx context.Context, n need, build func() *queue.Step) (*object.Inode, error) {
 	var s *queue.Step
 	n.suits = func() bool {
 		s = build()
-		return s != nil && p.accepts(s)
+		return s != nil && (!s.Destroys || p.queue.MayDestroy())
 	}
 	h, err := p.hold(ctx, n)
 	if h == nil {
@@ -180,7 +161,7 @@ func (p *Pipeline) queueCreate(ctx context.Context, at object.Spot, node api.New
 	s := &queue.Step{Step: api.Step{Op: api.StepCreate, Dir: api.ID(at.Dir), Name: api.Name(at.Name), Node: &node}}
 	h, err := p.hold(ctx, need{names: []object.Spot{at}, createsIn: at.Dir, suits: func() bool {
 		d := p.dir(at.Dir)
-		return d.Lacks(at.Name) && d.QuotaIn() == quotaIn && p.accepts(s)
+		return d.Lacks(at.Name) && d.QuotaIn() == quotaIn
 	}})
 	if h == nil {
 		return nil, err

@@ -167,7 +167,7 @@ func (p *Pipeline) heldFile(ino object.InodeID) *object.Inode {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := &holding{Pipeline: p}
-	if p.lowSpace || p.queue.UsesBatches || p.view.File(ino) == nil || h.file(ino) != nil || len(h.wanted) > 0 {
+	if p.lowSpace || p.view.File(ino) == nil || h.file(ino) != nil || len(h.wanted) > 0 {
 		return nil
 	}
 	n, d := *p.view.Attr(ino), h.dirs[0]

@@ -101,7 +101,6 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 		}
 		return lost[s]
 	})
-	q.whole = 0
 	q.saveLog()
 	q.Owner.Committed(Commit{Settled: settled}) // earlier steps may have left provisional versions
 	q.failing = false

@@ -54,7 +54,6 @@ func (q *Queue) endToken(s *Step) {
 func (q *Queue) saveStep(s *Step) {
 	if q.Tx.Journal != nil {
 		s.encode(&q.savedStep)
-		q.savedStep.InBatch = q.UsesBatches
 		q.Tx.Put(&s.record, &q.savedStep)
 	}
 	q.commit()
@@ -67,17 +66,12 @@ func (q *Queue) saveLog() {
 		return
 	}
 	v := &q.savedLog
-	if *v = (journal.Log{Ended: q.last, Whole: q.whole, Tokens: v.Tokens[:0]}); len(q.steps) > 0 {
+	if *v = (journal.Log{Ended: q.last, Tokens: v.Tokens[:0]}); len(q.steps) > 0 {
 		v.Ended = q.steps[0].number - 1
 	}
 	for _, s := range q.steps {
 		if s.token != nil {
 			v.Tokens = append(v.Tokens, journal.StepToken{Number: s.number, Token: cluster.SavedToken(s.token, s.sentAt)})
-		}
-	}
-	if q.UsesBatches {
-		for id, dir := range q.shown {
-			v.Stored = append(v.Stored, journal.StoredDir{ID: id, Change: dir.stored.Change, Ctime: dir.stored.Ctime})
 		}
 	}
 	q.Tx.Put(&q.record, v)
@@ -96,7 +90,7 @@ func (q *Queue) Inherit(a *arena.Arena, resume cluster.ResumeFunc) (lost []*Step
 	incomplete, tokens := map[*Step]bool{}, map[uint64]journal.Token{}
 	for record, v := range journal.Inherited[journal.Step](j) {
 		s := decodeStep(v)
-		if s.record, q.UsesBatches, steps = record, v.InBatch, append(steps, s); v.Content.Capacity > 0 {
+		if s.record, steps = record, append(steps, s); v.Content.Capacity > 0 {
 			s.SetContent(a.Adopt(v.Content, false))
 			incomplete[s] = s.buffer == nil
 		}
@@ -105,7 +99,7 @@ func (q *Queue) Inherit(a *arena.Arena, resume cluster.ResumeFunc) (lost []*Step
 	for _, t := range log.Tokens {
 		tokens[t.Number] = t.Token
 	}
-	q.last, q.ended, q.whole = log.Ended, log.Ended, log.Whole
+	q.last, q.ended = log.Ended, log.Ended
 	for i, s := range steps {
 		if j.IsDamaged() && (q.record == 0 || s.number != q.last+1 || incomplete[s]) {
 			lost = steps[i:]
@@ -117,11 +111,6 @@ func (q *Queue) Inherit(a *arena.Arena, resume cluster.ResumeFunc) (lost []*Step
 		}
 		q.last, s.inherited = s.number, true
 		q.add(s)
-	}
-	for _, dir := range log.Stored {
-		if shown := q.shown[dir.ID]; shown != nil {
-			shown.stored = api.SeenState{Change: dir.Change, Ctime: dir.Ctime}
-		}
 	}
 	q.inherited, q.sent = q.last, q.last // any may have been in a request
 	if q.noteEnded(); q.record == 0 && !j.IsDamaged() {
@@ -143,8 +132,7 @@ func (s *Step) encode(v *journal.Step) {
 		Inode: object.InodeID(s.Inode), Over: object.InodeID(s.Over), Source: object.InodeID(s.Source),
 		Seen: s.Seen, OverSeen: s.OverSeen, SourceSeen: s.SourceSeen, Version: s.Version, At: s.At, Ctime: s.Ctime, SourceOffset: s.SourceOffset,
 		Attr:   journal.Attr{Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime},
-		Ranges: v.Ranges[:0], Content: s.buffer.Saved(), Append: s.Append, Truncate: s.Truncate, Destroys: s.Destroys, QuotaIn: s.QuotaIn,
-		Stored: journal.StoredDir{Change: s.stored.Change, Ctime: s.stored.Ctime}}
+		Ranges: v.Ranges[:0], Content: s.buffer.Saved(), Append: s.Append, Truncate: s.Truncate, Destroys: s.Destroys, QuotaIn: s.QuotaIn}
 	for _, r := range s.Ranges {
 		v.Ranges = append(v.Ranges, journal.Span{From: r.Offset, To: r.Offset + r.Length})
 	}
@@ -158,7 +146,6 @@ func (s *Step) encode(v *journal.Step) {
 func decodeStep(v journal.Step) *Step {
 	a := v.Attr
 	s := &Step{number: v.Number, Holder: v.Holder, Path: v.Path, QuotaIn: v.QuotaIn, Destroys: v.Destroys, Version: v.Version,
-		stored: api.SeenState{Change: v.Stored.Change, Ctime: v.Stored.Ctime},
 		Step: api.Step{Op: v.Op, Name: api.Name(v.Name), NewName: api.Name(v.NewName),
 			Dir: api.ID(v.Dir), NewDir: api.ID(v.NewDir), Part: api.ID(v.Part), Inode: api.ID(v.Inode), Over: api.ID(v.Over), Source: api.ID(v.Source),
 			Seen: v.Seen, OverSeen: v.OverSeen, SourceSeen: v.SourceSeen, At: v.At, Ctime: v.Ctime, SourceOffset: v.SourceOffset,

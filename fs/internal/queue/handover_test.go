@@ -38,10 +38,9 @@ func TestJournalHasAllOfAStep(t *testing.T) {
 	var want Step
 	// The first two come with the token and the buffer. No call of a mount sets the others.
 	fill(reflect.ValueOf(&want).Elem(), new(int64), "Seq", "Content", "Xattrs", "ETag", "ContentType", "Meta")
-	want.Op, want.Size, want.number, want.stored = api.StepSetXattr, 0, 1, api.SeenState{Change: 2, Ctime: 3}
+	want.Op, want.Size, want.number = api.StepSetXattr, 0, 1
 	var written, read journal.Step
 	want.encode(&written)
-	written.InBatch = true
 	if journal.Decode(journal.Encode(&written), &read); !reflect.DeepEqual(*decodeStep(read), want) {
 		t.Errorf("got  %+v,\nwant %+v", *decodeStep(read), want)
 	}

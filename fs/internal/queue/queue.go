@@ -20,12 +20,13 @@ const (
 	dueSteps, dueAge = 128, 250 * time.Millisecond
 	// leastMemory is what the log may take however small the cache is.
 	leastMemory = 2 << 20
+	// SmallRequest is the size of the bodies that every proxy is assumed to pass, in bytes.
+	SmallRequest = 1 << 20
 )
 
 // Cluster is the part of api.Client that applies steps.
 type Cluster interface {
 	ApplyLog(ctx context.Context, l api.Log) (*api.LogApplied, error)
-	ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error)
 }
 
 // Options configure a Queue. All are required.
@@ -63,10 +64,6 @@ type Commit struct {
 // Queue is the log.
 type Queue struct {
 	Options
-	// UsesBatches says that the cluster takes only the batches of release 0.4.0. It may change only while
-	// the queue is empty.
-	UsesBatches bool
-
 	steps   []*Step
 	pending map[object.InodeID]int // how many of them change an inode
 	shown   map[object.InodeID]*shown
@@ -87,14 +84,12 @@ type Queue struct {
 type shown struct {
 	version uint64 // the last provisional one, or 0
 	whole   *Step  // has all content of that version; may be nil
-	// stored is its last committed state, for the conditions of batches.
-	stored api.SeenState
 }
 
 // New returns an empty queue.
 func New(o Options) *Queue {
 	return &Queue{Options: o, pending: map[object.InodeID]int{}, shown: map[object.InodeID]*shown{}, recording: recording{Tx: journal.Tx{Journal: o.Journal}},
-		sender: sender{tried: make(chan struct{}), rate: firstRate, passes: api.MaxBatchBytes, limit: api.MaxLogSteps}}
+		sender: sender{tried: make(chan struct{}), rate: firstRate, passes: SmallRequest, limit: api.MaxLogSteps}}
 }
 
 // Bytes returns the memory that the steps take.
@@ -126,10 +121,10 @@ func (q *Queue) Content(id object.InodeID, version uint64) []byte {
 	return nil
 }
 
-// Push queues a step. stored is the committed state of its directory, unless an earlier step changes that.
-func (q *Queue) Push(s *Step, stored api.SeenState) {
+// Push queues a step.
+func (q *Queue) Push(s *Step) {
 	q.last++
-	s.number, s.stored = q.last, stored
+	s.number = q.last
 	q.add(s)
 	q.saveStep(s)
 	q.schedule()
@@ -147,9 +142,6 @@ func (q *Queue) add(s *Step) {
 	for _, id := range s.Inodes() {
 		if q.pending[id]++; q.shown[id] == nil {
 			q.shown[id] = &shown{}
-			if id == object.InodeID(s.Dir) {
-				q.shown[id].stored = s.stored
-			}
 		}
 	}
 	q.noteContent(s)

@@ -24,8 +24,7 @@ type sender struct {
 	failure error         // of the last attempt, if that will be repeated
 	rate    rate
 
-	// A request has up to limit steps. whole is how many were first sent under the token of the first.
-	limit, whole int
+	limit int // of the steps in a request
 	// Bodies of passes bytes are known to reach the node, and those of tooLarge are known not to.
 	passes, tooLarge int
 	// cautious says that a request has failed which was larger than passes, so that only a probe may be.
@@ -69,11 +68,10 @@ func (q *Queue) attempt() error {
 	case err == nil:
 		q.applied(resp, time.Since(began))
 	case isTransient(err):
-		q.limit = max(q.limit, q.whole) // see api.Client.ApplyBatch
 		return err
-	case kind == object.KindTooLarge && len(steps) > 1 && (errors.Is(err, api.ErrNoVerdict) || !q.UsesBatches): // a node has a limit too
+	case kind == object.KindTooLarge && len(steps) > 1: // for a proxy or for the node
 		q.limit, q.tooLarge = len(steps)/2, bytesOf(steps)
-		q.passes = min(q.passes, max(q.tooLarge/2, api.MaxBatchBytes))
+		q.passes = min(q.passes, max(q.tooLarge/2, SmallRequest))
 	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one step
 		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
@@ -82,10 +80,6 @@ func (q *Queue) attempt() error {
 		}
 		q.saveLog()
 		return err
-	case q.UsesBatches && q.whole > 1 && (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota):
-		q.endToken(steps[0])
-		q.saveLog()
-		q.limit = max(len(steps)/2, 1) // the first step may not be the cause
 	default:
 		q.fail(func(s *Step) bool { return s == steps[0] }, err)
 	}
@@ -113,7 +107,7 @@ func bytesOf(steps []*Step) (bytes int) {
 // mostBytes returns the size of a request. It grows while the requests pass, since one with several steps can
 // be divided.
 func (q *Queue) mostBytes() int {
-	if q.cautious || q.UsesBatches || q.tooLarge != 0 {
+	if q.cautious || q.tooLarge != 0 {
 		return q.passes
 	}
 	return min(2*q.passes, api.MaxLogBytes-stepBytes)
@@ -127,20 +121,17 @@ func (q *Queue) nextRequest() []*Step {
 		simhook.Reach(simhook.BatchTailKept)
 		steps = steps[:len(steps)-1] // the next call may be merged into it
 	}
-	if q.UsesBatches {
-		steps = q.oneBatch(steps)
-	}
-	isNew, bytes := first.token == nil, 0
+	bytes := 0
 	for i, s := range steps {
 		if bytes += s.bytes(); i > 0 && (bytes > q.mostBytes() || s.Holder != first.Holder) {
 			steps = steps[:i]
 			break
 		}
-		if s.token == nil && (i == 0 || !q.UsesBatches) {
+		if s.token == nil {
 			s.tokenCtx, s.token = q.Keep(context.Background())
 			s.sentAt = time.Now().Round(0)
 		}
-		if i == 0 || q.UsesBatches {
+		if i == 0 {
 			continue
 		}
 		if !s.token.SameSession(first.token) {
@@ -149,25 +140,17 @@ func (q *Queue) nextRequest() []*Step {
 		}
 		s.token.MarkSent()
 	}
-	if q.sent = max(q.sent, steps[len(steps)-1].number); isNew {
-		q.whole = len(steps)
-	}
+	q.sent = max(q.sent, steps[len(steps)-1].number)
 	q.saveLog()
 	return slices.Clone(steps)
 }
 
 // request sends some steps, releasing the lock meanwhile.
 func (q *Queue) request(steps []*Step) (resp *api.LogApplied, err error) {
-	send := func(ctx context.Context) (*api.LogApplied, error) {
-		log := api.Log{Steps: make([]api.Step, len(steps))}
-		for i, s := range steps {
-			log.Steps[i] = s.Step
-			log.Steps[i].Seq = s.token.Seq()
-		}
-		return q.Cluster.ApplyLog(ctx, log)
-	}
-	if q.UsesBatches {
-		send = q.batchOf(steps)
+	log := api.Log{Steps: make([]api.Step, len(steps))}
+	for i, s := range steps {
+		log.Steps[i] = s.Step
+		log.Steps[i].Seq = s.token.Seq()
 	}
 	ctx, cancel := context.WithCancel(api.WithHolder(steps[0].tokenCtx, &api.Holder{ID: steps[0].Holder}))
 	defer cancel()
@@ -177,7 +160,7 @@ func (q *Queue) request(steps []*Step) (resp *api.LogApplied, err error) {
 	defer done()
 	defer context.AfterFunc(limit, cancel)()
 	simhook.Stall(ctx, simhook.StallBatch, time.Second)
-	if resp, err = send(ctx); err != nil && ctx.Err() != nil {
+	if resp, err = q.Cluster.ApplyLog(ctx, log); err != nil && ctx.Err() != nil {
 		err = object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	}
 	return resp, err
@@ -196,16 +179,14 @@ func (q *Queue) applied(resp *api.LogApplied, took time.Duration) {
 		cost += s.cost
 	}
 	q.steps = slices.Delete(q.steps, 0, resp.Steps)
-	if q.rate.observe(cost, took); q.UsesBatches {
-		q.noteStored(commit)
-	}
-	q.limit, q.whole = min(2*q.limit, api.MaxLogSteps), 0
+	q.rate.observe(cost, took)
+	q.limit = min(2*q.limit, api.MaxLogSteps)
 	q.saveLog()
 	q.Owner.Committed(commit)
 }
 
 // Passes reports whether a request can have a step with so many bytes of data. If not, Probe may help.
-func (q *Queue) Passes(bytes int) bool { return bytes+api.MaxBatchBytes/4 <= q.passes }
+func (q *Queue) Passes(bytes int) bool { return bytes+SmallRequest/4 <= q.passes }
 
 // Probe finds out whether every proxy passes such a step, and a few more like it. It releases the lock
 // meanwhile. A step that a proxy refused would hold up the whole log.
@@ -213,12 +194,12 @@ func (q *Queue) Probe(ctx context.Context, bytes int) bool {
 	if q.probing != nil {
 		return q.Monitor.Await(ctx, q.probing)
 	}
-	need := bytes + api.MaxBatchBytes/4
+	need := bytes + SmallRequest/4
 	size := max(need, min(4*need, api.MaxLogBytes-stepBytes, int(q.rate/8)*costBytes))
 	if q.tooLarge != 0 {
 		size = min(size, q.tooLarge*3/4)
 	}
-	if q.UsesBatches || size < need {
+	if size < need {
 		return false
 	}
 	q.probing = make(chan struct{})

@@ -28,45 +28,24 @@ type proxiedNode struct {
 
 func (n *proxiedNode) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer r.Body.Close()
-	var body struct {
-		api.Batch
-		api.Log
-	}
+	var body api.Log
 	w, err := httptest.NewRecorder(), json.NewDecoder(r.Body).Decode(&body)
-	apply := func() any { return n.applyLog(body.Log) }
-	if len(body.Calls) > 0 {
-		apply = func() any { return n.applyBatch(r.Header.Get(api.HeaderSeq), body.Batch) }
-	}
 	switch n.requests++; {
 	case n.requests == 1:
 		if n.appliesFirst {
-			apply()
+			n.applyLog(body)
 		}
 		w.WriteHeader(http.StatusBadGateway)
-	case n.requests <= n.limitedFor && len(body.Calls)+len(body.Steps) > 2:
+	case n.requests <= n.limitedFor && len(body.Steps) > 2:
 		if n.ownLimit {
 			w.Header().Set(api.HeaderError, object.KindTooLarge.String())
 		}
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
 	default:
 		w.Header().Set(api.HeaderCluster, "test")
-		err = json.NewEncoder(w).Encode(apply())
+		err = json.NewEncoder(w).Encode(n.applyLog(body))
 	}
 	return w.Result(), err
-}
-
-func (n *proxiedNode) applyBatch(token string, b api.Batch) api.BatchApplied {
-	if n.results[token] == 0 {
-		n.results[token] = len(b.Calls)
-		for _, call := range b.Calls {
-			n.applied = append(n.applied, call.Inode)
-		}
-	}
-	out := api.BatchApplied{Calls: min(n.results[token], len(b.Calls)), Entry: 1}
-	if n.results[token] == len(b.Calls) {
-		out.Index = out.Entry
-	}
-	return out
 }
 
 // applyLog commits runs of up to three steps.
@@ -111,22 +90,19 @@ func unsent(t *testing.T, node http.RoundTripper) (*Queue, *recorder) {
 
 func TestHalvedRequestAppliesEachStepOnce(t *testing.T) {
 	const attempts = 30
-	for _, batches := range []bool{false, true} {
-		for _, node := range []*proxiedNode{{limitedFor: attempts}, {limitedFor: attempts, ownLimit: true}, {appliesFirst: true, limitedFor: attempts / 2}} {
-			node.results = map[string]int{}
-			q, _ := unsent(t, node)
-			q.UsesBatches = batches
-			want := []api.ID{1, 2, 3, 4, 5, 6, 7, 8}
-			for _, id := range want {
-				q.Push(&Step{Step: api.Step{Op: api.StepCreate, Dir: 9, Inode: id}}, api.SeenState{})
-			}
-			var err error
-			for q.Barrier(); len(q.steps) > 0 && node.requests < attempts; {
-				err = q.attempt()
-			}
-			if len(q.steps) > 0 || !slices.Equal(node.applied, want) {
-				t.Errorf("with batches %t: %d were applied, and %d steps are left: %v", batches, node.applied, len(q.steps), err)
-			}
+	for _, node := range []*proxiedNode{{limitedFor: attempts}, {limitedFor: attempts, ownLimit: true}, {appliesFirst: true, limitedFor: attempts / 2}} {
+		node.results = map[string]int{}
+		q, _ := unsent(t, node)
+		want := []api.ID{1, 2, 3, 4, 5, 6, 7, 8}
+		for _, id := range want {
+			q.Push(&Step{Step: api.Step{Op: api.StepCreate, Dir: 9, Inode: id}})
+		}
+		var err error
+		for q.Barrier(); len(q.steps) > 0 && node.requests < attempts; {
+			err = q.attempt()
+		}
+		if len(q.steps) > 0 || !slices.Equal(node.applied, want) {
+			t.Errorf("%d were applied, and %d steps are left: %v", node.applied, len(q.steps), err)
 		}
 	}
 }
@@ -143,8 +119,8 @@ func TestRefusalWithholdsWhatDestroysOrBuildsOnIt(t *testing.T) {
 	var kept []*Step
 	for i, s := range lost {
 		kept = append(kept, step(api.StepWrite, api.ID(10+i), uint64(10+i), false))
-		q.Push(s, api.SeenState{})
-		q.Push(kept[i], api.SeenState{})
+		q.Push(s)
+		q.Push(kept[i])
 	}
 	q.fail(func(s *Step) bool { return s == lost[0] }, &object.Error{Kind: object.KindConflict})
 	if !slices.EqualFunc(owner.failed, lost, func(f Failed, s *Step) bool { return f.Step == s && f.Withheld == (s != lost[0]) }) {
@@ -160,8 +136,8 @@ func TestRefusalWithholdsWhatDestroysOrBuildsOnIt(t *testing.T) {
 
 func TestRefusedReservationWithholdsNothing(t *testing.T) {
 	q, owner := unsent(t, nil)
-	q.Push(&Step{Step: api.Step{Op: api.StepReserve, Dir: 8}}, api.SeenState{})
-	q.Push(&Step{Step: api.Step{Op: api.StepUnlink, Dir: 9, Inode: 1}, Destroys: true}, api.SeenState{})
+	q.Push(&Step{Step: api.Step{Op: api.StepReserve, Dir: 8}})
+	q.Push(&Step{Step: api.Step{Op: api.StepUnlink, Dir: 9, Inode: 1}, Destroys: true})
 	q.fail(func(s *Step) bool { return s.Op == api.StepReserve }, &object.Error{Kind: object.KindStale})
 	if len(owner.failed) != 1 || len(q.steps) != 1 || q.refusals != 0 {
 		t.Errorf("%+v have failed, and %d steps are left", owner.failed, len(q.steps))
@@ -175,7 +151,7 @@ func TestAppendOrCopyIsNotRepeatedOnceItsResultMayBeForgotten(t *testing.T) {
 	} {
 		node := &proxiedNode{appliesFirst: true, results: map[string]int{}}
 		q, owner := unsent(t, node)
-		q.Push(&Step{Step: step, Version: 1}, api.SeenState{})
+		q.Push(&Step{Step: step, Version: 1})
 		if q.attempt() == nil {
 			t.Fatal("the first request has passed")
 		}
@@ -194,7 +170,7 @@ func TestLogTakesWhatTheClusterCommitsInASecond(t *testing.T) {
 		q.NoteWrite(link, time.Second)
 	}
 	for q.HasRoom(file) {
-		q.Push(&Step{Step: api.Step{Op: api.StepWrite, Dir: 9, Inode: 1, Content: make([]byte, file)}}, api.SeenState{})
+		q.Push(&Step{Step: api.Step{Op: api.StepWrite, Dir: 9, Inode: 1, Content: make([]byte, file)}})
 	}
 	if q.Bytes() > 2*link || q.Takes(4*link) {
 		t.Errorf("over a slow link the log has %d bytes, and takes a step of %d: %t", q.Bytes(), 4*link, q.Takes(4*link))

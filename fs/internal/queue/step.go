@@ -30,7 +30,6 @@ type Step struct {
 	queuedAt  time.Time
 	record    journal.Record
 	buffer    *arena.Buffer // has Content; nil if there is none
-	stored    api.SeenState // as in Push
 	inherited bool
 	// displaces is the file that still has the name which it makes, because an earlier step is lost, or 0.
 	displaces object.InodeID

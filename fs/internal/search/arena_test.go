@@ -50,8 +50,6 @@ type arena struct {
 	abandoned atomic.Bool
 	// unreported says that it has had changes for which the manual promises no event.
 	unreported atomic.Bool
-	// linkedEarly has the numbers of the files that may have got a link before an upgrade was finished.
-	linkedEarly sync.Map
 
 	// final is what it has after all faults have ended.
 	final *model.Tree
@@ -62,9 +60,6 @@ type arena struct {
 // record makes a call.
 func (a *arena) record(s *site, client *model.Client, c *model.Call, run func() error, classify func(error) model.Result) {
 	c.Client, c.Versioned, c.Upgrading = client, s.versioned.Load(), s.has(upgrades)
-	if c.Op == model.Link && s.upgrading.Load() {
-		a.linkedEarly.Store(c.Inode, true)
-	}
 	start := time.Now()
 	defer time.AfterFunc(opTimeout*2/3, func() {
 		if !s.timeline.excuse(start).Delay {

@@ -88,10 +88,7 @@ func (r *receiver) contradicts(a *arena, tree *model.Tree) error {
 	for _, dir := range mainDirs {
 		for i := range sharedNames {
 			key := path.Join(dir, fmt.Sprint(i))
-			file, exists := tree.Files[key]
-			if _, early := a.linkedEarly.Load(file.Number); exists && early {
-				continue // the older formats report a file under its latest name only
-			}
+			_, exists := tree.Files[key]
 			if heard := r.heard[a.prefix+key]; exists != (len(heard) > 0 && heard[len(heard)-1].created) {
 				return fmt.Errorf("%s exists: %t, and the webhook has heard %+v", a.prefix+key, exists, heard)
 			}

@@ -234,7 +234,6 @@ func (j *job) deleteVersion() bool {
 			return false
 		}
 	}
-	upgrading := j.upgrading.Load()
 	err := j.admin.DeleteVersion(j.ctx, bucket, key, versions[i].ID)
 	if !j.request("deleting a version", err) {
 		return true
@@ -245,12 +244,7 @@ func (j *job) deleteVersion() bool {
 	dir, _ := path.Split(strings.TrimPrefix(key, j.arena.prefix))
 	implied := j.has(upgrades) || j.has(mirrors) || !slices.Contains(model.FixedDirs[:], dir)
 	if j.vet("listing versions", err) && versionIDs(left) != versionIDs(want) && (!implied || len(left) > 0 || len(want) > 1 || !want[0].Marker) {
-		// Until an upgrade is finished, such a marker is derived from the latest version, and changes with it.
-		derived := upgrading && i == 1 && len(left) > 0 && left[0].Marker && want[0].Marker &&
-			(versionIDs(left[1:]) == versionIDs(want[1:]) || versionIDs(left) == versionIDs(want[1:]))
-		if !derived {
-			j.failf(rule, "%s had %s, and without %s it has %s", key, versionIDs(versions), versions[i].ID, versionIDs(left))
-		}
+		j.failf(rule, "%s had %s, and without %s it has %s", key, versionIDs(versions), versions[i].ID, versionIDs(left))
 	}
 	if now, err := j.readVersion(bucket, key, ""); !j.isTransient(err) && (now.data != next.data || (err != nil) != want[0].Marker) {
 		j.failf(rule, "%s has %s (%v), want %s", key, model.Describe(now.data), err, model.Describe(next.data))

@@ -124,7 +124,7 @@ func (s *site) options(nodes int, rng *rand.Rand) simcluster.Options {
 		o.LargeDirectory = large
 	}
 	if s.upgrading.Store(s.adopts(upgrades)); s.upgrading.Load() {
-		o.Protocol = pick[uint64](s.rng("release"), formats.AutomaticProtocol, formats.Revisions.Protocol(), formats.PreviousProtocol)
+		o.Protocol = formats.PreviousProtocol
 	}
 	return o
 }

@@ -26,7 +26,7 @@ const (
 func (w *world) archive(operating context.Context) {
 	s, opened := w.sites[0], false
 	for rng := w.rng("archivist"); w.has(archivist) && wait.Sleep(operating, upTo(rng, 6*time.Second)) == nil; {
-		if opened = opened || !s.upgrading.Load() && s.persist("opening the vault", s.openVault); opened {
+		if opened = opened || s.persist("opening the vault", s.openVault); opened {
 			w.use(archivist)
 			s.vet("archiving", s.deposit(rng))
 		}

@@ -15,8 +15,6 @@ const (
 	// fenceRetry is the pause between two attempts to fence a crashed worker, and fenceTimeout bounds one.
 	fenceRetry   = time.Second
 	fenceTimeout = 30 * time.Second
-	// endWait is how long a cluster is given to fence a session that was closed. It looks every second.
-	endWait = 3 * time.Second
 )
 
 // Resumer is the part of api.Client that a successor needs of its Backend.
@@ -107,35 +105,7 @@ func (s *Session) EndFence(refusal error) {
 func (s *Session) fence(ctx context.Context, id object.ClientID) error {
 	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
-	err := s.Backend.(Resumer).FenceSession(ctx, id, s.Journal.Base())
-	if !object.IsKind(err, object.KindNotSupported) {
-		return err
-	}
-	if s.Backend.Session() == id {
-		s.Log.Warn("the nodes are too old to fence the crashed process alone, so the mount ends its session")
-		if err := s.end(ctx); err != nil {
-			return err
-		}
-	}
-	return wait.Sleep(ctx, endWait)
-}
-
-// end has the cluster end the session, which it does only for a registered one, and begins the next.
-func (s *Session) end(ctx context.Context) error {
-	_, err := s.Backend.OpenLease(ctx)
-	if err == nil {
-		err = s.Backend.CloseLease(ctx)
-	}
-	if err != nil && !object.IsKind(err, object.KindSessionEnded) {
-		return err
-	}
-	l := s.lease.Load()
-	if l == nil {
-		l = &Lease{session: s.Backend.Session()}
-		s.lease.Store(l)
-	}
-	s.Expire(l)
-	return nil
+	return s.Backend.(Resumer).FenceSession(ctx, id, s.Journal.Base())
 }
 
 // AwaitFence waits for EndFence.

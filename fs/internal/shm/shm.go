@@ -22,11 +22,8 @@ func Create(name string) (int, error) {
 	if err != nil {
 		return fd, os.NewSyscallError("memfd_create", err)
 	}
-	return fd, Restrict(fd)
+	return fd, os.NewSyscallError("fchmod", unix.Fchmod(fd, 0o600))
 }
-
-// Restrict keeps other users from opening a file, which release 0.4.0 has not done.
-func Restrict(fd int) error { return os.NewSyscallError("fchmod", unix.Fchmod(fd, 0o600)) }
 
 // Memory is a file that is mapped in segments, which never move. It is not safe for concurrent use.
 type Memory struct {

@@ -70,9 +70,7 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 			"delete":    func(ctx context.Context) error { return stale.Delete(ctx, "box", "key", replication.Conditions{}) },
 			"unlink":    func(ctx context.Context) error { return stale.Unlink(ctx, root, "key") },
 			"queued unlink": func(ctx context.Context) error {
-				unlink := replication.DelegatedCall{Op: replication.DelegatedUnlink, Dir: root, Name: "key", Inode: file}
-				_, err := stale.ApplyBatch(replication.WithHolder(ctx, object.ClientID{1}), replication.DelegatedBatch{Calls: []replication.DelegatedCall{unlink}})
-				return err
+				return UnlinkQueued(ctx, stale, root, "key", &object.Inode{ID: file, Change: file.Born()})
 			},
 			"write": func(ctx context.Context) error {
 				_, _, err := stale.Write(ctx, file, 0, strings.NewReader("in place"), replication.WriteOptions{Size: 8})

@@ -54,16 +54,10 @@ func TestWebhookReportsFilesThatWereOpenBeforeIt(t *testing.T) {
 func TestWebhookReportsQueuedContentOfAnEarlierFile(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, _ := NewNode(t)
-		r, h := NewReceiver(t), NewHolder(t, n)
-		dir, _, err := h.Create(replication.DelegatedCreation{Dir: BoxRoot(t, n), Name: "d", Claim: true,
-			Node: replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}}, "")
-		Must(t, err)
-		file, _, err := h.Create(replication.DelegatedCreation{Dir: dir.ID, Name: "f"}, "")
-		Must(t, err)
+		r, l := NewReceiver(t), NewLog(t, n, nil)
+		l.Send(l.Mkdir("d"), l.File("d/f", ""))
 		r.Tell(t, n, "box", nil)
-		_, err = n.ApplyBatch(h.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{
-			{Op: replication.DelegatedFill, Dir: dir.ID, Name: "f", Inode: file.ID, Content: []byte("text")}}})
-		Must(t, err)
+		l.Send(l.Write("d/f", 0, "text"))
 		r.Wait(t, "ObjectCreated:Put d/f 4")
 	})
 }

@@ -86,11 +86,10 @@ func usePreviousFeatures(t *testing.T, n *Node) {
 	owner.Lock(locked, MarkerLock(1, 7))
 	UseSnapshots(t, n)
 	UseWhiteouts(t, n)
-	UseTrees(t, n, root)
 	UseSplits(t, n)
 	useRepair(t, n)
 	useLostSplit(t, n)
-	UseSplitBatches(t, n)
+	UseSplitLogs(t, n)
 	useForeignEvents(t, n)
 	Must(t, n.SetVersioning(ctx, "box", true))
 	file := MustPut(t, n, "log", RandomBytes(2, 100_000)).Inode.ID
@@ -99,7 +98,7 @@ func usePreviousFeatures(t *testing.T, n *Node) {
 		WriteAt(t, n, file, 1000*i, bytes.Repeat([]byte("a line\n"), 3))
 	}
 	UseVersionLinks(t, n)
-	UseVersionedBatches(t, n)
+	UseVersionedLogs(t, n)
 	PutWith(t, n, "over", "old", replication.PutOptions{})
 	Must(t, errors.Join(n.Rename(ctx, root, "log", root, "over", replication.RenameFlags{}), n.Unlink(ctx, root, "over")))
 	useGrants(t, n)
@@ -322,36 +321,17 @@ func usePausedJob(t *testing.T, n *Node) {
 	Must(t, err)
 }
 
-// useClaims leaves claims, marks, reserved IDs and the results of a batch in a directory of root.
+// useClaims leaves claims, marks and reserved IDs in a directory of root.
 func useClaims(t *testing.T, n *Node, root object.InodeID) {
 	h := NewHolder(t, n)
-	dir, _, err := h.Create(replication.DelegatedCreation{Dir: root, Name: "claimed", Claim: true,
-		Node: replication.NewNode{Type: object.TypeDirectory, Mode: 0o2755, GID: 7}}, "")
+	dir, _, err := h.Create(replication.DelegatedCreation{Dir: root, Name: "claimed", Node: replication.NewNode{Type: object.TypeDirectory, Mode: 0o2755, GID: 7}}, "")
 	Must(t, err)
 	first, _, err := h.Create(replication.DelegatedCreation{Dir: dir.ID, Name: "first", Reserve: true}, "")
 	Must(t, err)
 	_, _, err = h.Create(replication.DelegatedCreation{Dir: dir.ID, Name: "second", ID: first.ID + 1, Write: replication.WriteOptions{Attr: replication.SetAttr{GID: new(uint32(9))}}}, "text")
 	Must(t, err)
-	Must(t, n.Unclaim(h.Own(), []replication.DelegationClaim{{Dir: dir.ID, Index: dir.ID.Born()}}))
-	_, _, err = h.Create(replication.DelegatedCreation{Dir: dir.ID, Name: "third", Claim: true}, "")
-	Must(t, err)
-	sub, file := first.ID+2, replication.NewNode{Type: object.TypeRegular, Mode: 0o644}
-	batch := replication.DelegatedBatch{Reserve: true, Calls: []replication.DelegatedCall{
-		{Op: replication.DelegatedClaim, Dir: dir.ID, Names: []string{"first", "third"}},
-		{Op: replication.DelegatedUnlink, Dir: dir.ID, Name: "first", Inode: first.ID, At: 1000, SeenChange: first.Change, SeenCtime: first.Ctime},
-		{Op: replication.DelegatedCreate, Dir: dir.ID, Name: "sub", Inode: sub, Node: replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, At: 2000},
-		{Op: replication.DelegatedCreate, Dir: sub, Name: "new", Inode: sub + 1, Node: file, Content: []byte("text"), At: 3000},
-		{Op: replication.DelegatedRename, Dir: sub, Name: "new", NewName: "renamed", Inode: sub + 1, At: 4000},
-		{Op: replication.DelegatedSetAttr, Dir: sub, Attr: replication.SetAttr{Mode: new(uint32(0o700))}},
-		{Op: replication.DelegatedCreate, Dir: sub, Name: "gone", Inode: sub + 2, Node: replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, At: 5000},
-	}}
-	if applied, err := n.ApplyBatch(h.Own(), batch); err != nil || applied.Calls != len(batch.Calls) {
-		t.Fatalf("the batch: %+v, %v", applied, err)
-	}
-	Must(t, n.Rmdir(h.Own(), sub, "gone"))
-	_, err = n.ApplyBatch(h.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{
-		{Op: replication.DelegatedUnlink, Dir: dir.ID, Name: "second", Inode: first.ID + 1, SeenChange: first.Change, SeenCtime: first.Ctime}}})
-	assert.Kind(t, err, object.KindConflict)
+	Must(t, n.Unclaim(h.Own(), []replication.DelegationClaim{{Dir: dir.ID, Index: h.ClaimNames(dir.ID)}}))
+	h.ClaimNames(dir.ID, "first")
 }
 
 // useBoundHolders reserves inode IDs under both IDs of a holder, and spends each under the other.

@@ -74,14 +74,14 @@ func TestFailedWritesDoNotWaitForASlowDisk(t *testing.T) {
 				return err
 			}
 		},
-		"batch": func(t *testing.T, n *Node) func() error {
-			q := NewQueue(t, n, BoxRoot(t, n))
-			var calls []replication.DelegatedCall
+		"log": func(t *testing.T, n *Node) func() error {
+			q := NewLogIn(t, n, BoxRoot(t, n))
+			var calls []replication.QueuedStep
 			for i := range 20 {
 				calls = append(calls, q.File(fmt.Sprint(i), body))
 			}
 			return func() error {
-				_, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: calls})
+				_, err := q.Try(false, calls...)
 				return err
 			}
 		},

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
-	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -60,13 +59,13 @@ func TestRequestedVacuumSparesNewDirectories(t *testing.T) {
 	})
 }
 
-func TestRefusedBatchLeavesNoUsageForGood(t *testing.T) {
+func TestRefusedLogLeavesNoUsageForGood(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := VersionedNode(t)
-		q := NewQueue(t, n, DirApartFrom(t, n, "far", BoxRoot(t, n)))
+		q := NewLogIn(t, n, DirApartFrom(t, n, "far", BoxRoot(t, n)))
 		q.Send(q.File("kept", "1"), q.File("taken", "2"))
-		if _, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{q.File("taken", "3"), q.Unlink("kept")}}); err == nil {
-			t.Fatal("the batch was applied")
+		if _, err := q.Try(false, q.File("taken", "3"), q.Unlink("kept")); err == nil {
+			t.Fatal("the log was applied")
 		}
 		Must(t, n.Parts.Vacuum.Pass(t.Context(), 0))
 		wantFilesAfterVacuum(t, n, "box", 3)

@@ -1,17 +1,14 @@
 package mounts_test
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -28,7 +25,6 @@ type claimant struct {
 }
 
 func newClaimant(t *testing.T, n *Node) *claimant {
-	Must(t, n.Parts.Coord.Require(t.Context(), formats.QueuedLog))
 	return &claimant{NewHolder(t, n), t, map[string]uint64{}}
 }
 
@@ -195,7 +191,8 @@ func TestClaimTakesOneEntryInEachPartitionAndChangesNoAttribute(t *testing.T) {
 				t.Errorf("after its return, the claim over %s is %+v", id, claim)
 			}
 		}
-		_, _, err = h.Create(replication.DelegatedCreation{Dir: b, Name: "f", Claim: true}, "")
+		_, _, err = h.Create(replication.DelegatedCreation{Dir: b, Name: "f"}, "")
+		h.ClaimNames(b)
 		if Must(t, err); !claimOver(t, n, b).Whole {
 			t.Error("a create has weakened the claim")
 		}
@@ -331,22 +328,6 @@ func TestSnapshotIncludesWhatIsQueuedUnderAWholeClaim(t *testing.T) {
 		if Must(t, err); string(ReadSnapshot(t, n, "s", "d/f")) != newContent {
 			t.Error("the snapshot lacks the queued write")
 		}
-	})
-}
-
-func TestOpenUpgradeHasNoWholeClaimsAndCoversNoLinks(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := NodeInOpenUpgrade(t)
-		b, err := n.CreateBucket(t.Context(), "box", "me")
-		Must(t, err)
-		link(t, n, NewFile(t, n, b.Root, "f", "").ID, b.Root, "g")
-		h := &claimant{Holder: NewHolder(t, n), t: t}
-		h.Acquire(b.Root)
-		if page, err := h.page(b.Root); err != nil || page.Grant.Log || page.Entries[0].Covered {
-			t.Errorf("the page is %+v, %v", page, err)
-		}
-		_, err = n.Claim(replication.WithHolder(context.Background(), h.ID), []replication.WantedClaim{{Dir: b.Root}})
-		assert.Kind(t, err, object.KindVersion)
 	})
 }
 

@@ -20,7 +20,7 @@ import (
 func TestQueuedCallAppliesOnlyToTheStateThatItSaw(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
-		h, root := NewHolder(t, n), BoxRoot(t, n)
+		root := BoxRoot(t, n)
 		changes := map[string]func(file *object.Inode){
 			"write": func(file *object.Inode) { WriteAt(t, n, file.ID, 0, []byte("newer")) },
 			"chmod": func(file *object.Inode) {
@@ -34,24 +34,25 @@ func TestQueuedCallAppliesOnlyToTheStateThatItSaw(t *testing.T) {
 				Must(t, err)
 			},
 		}
-		// Under a quota, each call is applied by itself.
 		for _, quota := range []replication.Quota{{}, {Bytes: 1 << 30}} {
 			_, err := n.SetQuota(ctx, "box", quota)
 			Must(t, err)
 			for what, change := range changes {
-				for _, op := range []replication.DelegatedOp{replication.DelegatedUnlink, replication.DelegatedRename} {
+				for _, op := range []replication.QueuedOp{replication.QueuedUnlink, replication.QueuedRename} {
 					seen, err := n.GetAttr(ctx, CreateIn(t, n, root, "file", replication.NewNode{Type: object.TypeRegular, Mode: 0o644}))
 					Must(t, err)
+					l := NewLog(t, n, map[string]object.InodeID{"file": seen.ID})
+					step := l.Step(op, "file")
+					step.NewDir, step.NewName = root, "moved"
 					change(seen)
-					_, err = n.ApplyBatch(h.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{
-						{Op: op, Dir: root, Name: "file", NewName: "moved", Inode: seen.ID, SeenChange: seen.Change, SeenCtime: seen.Ctime}}})
+					_, err = l.Try(false, step)
 					switch {
 					case what != "read":
 						assert.Kind(t, err, object.KindConflict)
 						Must(t, n.Unlink(ctx, root, "file"))
 					case err != nil:
 						t.Fatalf("an access time refused call %d: %v", op, err)
-					case op == replication.DelegatedRename:
+					case op == replication.QueuedRename:
 						Must(t, n.Unlink(ctx, root, "moved"))
 					}
 				}
@@ -61,24 +62,21 @@ func TestQueuedCallAppliesOnlyToTheStateThatItSaw(t *testing.T) {
 }
 
 // The holder has queued a create and an unlink when the leadership moves. Another client wants the
-// same name and writes to the same file, and is overtaken by the holder's batch.
+// same name and writes to the same file, and is overtaken by the holder's log.
 func TestClaimOutlivesItsLeader(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := ThreeNodes(t), t.Context()
 		_, err := nodes[0].CreateBucket(ctx, "box", "me")
 		Must(t, err)
 		AwaitThreeReplicas(t, nodes[0])
-		root, file := BoxRoot(t, nodes[0]), replication.NewNode{Type: object.TypeRegular, Mode: 0o644}
-		round := 0
+		root, round := BoxRoot(t, nodes[0]), 0
 		// On a stalled machine the grace period may end first.
-		Eventually(t, "a batch that is sent within the grace period", func() error {
+		Eventually(t, "a log that is sent within the grace period", func() error {
 			round++
-			h, lock, old := NewHolder(t, nodes[0]), fmt.Sprint("lock", round), fmt.Sprint("old", round)
-			seen, _, err := h.Create(replication.DelegatedCreation{Dir: root, Name: old, Reserve: true}, "text")
-			if err != nil {
-				return err
-			}
-			claim, err := h.Node.ApplyBatch(h.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{{Op: replication.DelegatedClaim, Dir: root, Names: []string{old}}}})
+			h, lock, old := NewLog(t, nodes[0], nil), fmt.Sprint("lock", round), fmt.Sprint("old", round)
+			h.Send(h.File(old, "text"))
+			file := h.IDs[old]
+			granted, err := h.Node.Claim(h.Own(), []replication.WantedClaim{{Dir: root, Files: []object.InodeID{file}}})
 			if err != nil {
 				return err
 			}
@@ -94,7 +92,7 @@ func TestClaimOutlivesItsLeader(t *testing.T) {
 				_, taken = next.Put(ctx, "box", lock, strings.NewReader(""), replication.PutOptions{Cond: replication.Conditions{IfNoneMatch: []string{"*"}}})
 			})
 			others.Go(func() {
-				_, _, _ = next.Write(ctx, seen.ID, 0, strings.NewReader("new"), replication.WriteOptions{Size: 3})
+				_, _, _ = next.Write(ctx, file, 0, strings.NewReader("new"), replication.WriteOptions{Size: 3})
 			})
 			// Without the claim, both would have been applied by the time that these are.
 			for i := range 10 {
@@ -102,17 +100,42 @@ func TestClaimOutlivesItsLeader(t *testing.T) {
 					return err
 				}
 			}
-			applied, err := h.Node.ApplyBatch(h.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{
-				{Op: replication.DelegatedCreate, Dir: root, Name: lock, Inode: seen.ID + 1, Node: file},
-				{Op: replication.DelegatedUnlink, Dir: root, Name: old, Inode: seen.ID, SeenChange: seen.Change, SeenCtime: seen.Ctime}}})
-			err = errors.Join(err, h.Node.Unclaim(h.Own(), []replication.DelegationClaim{{Dir: root, Index: claim.Index}}))
-			if others.Wait(); err != nil || applied.Calls != 2 || !object.IsKind(taken, object.KindPrecondition) {
+			applied, err := h.Try(false, h.File(lock, ""), h.Unlink(old))
+			err = errors.Join(err, h.Node.Unclaim(h.Own(), granted[0].Claims))
+			if others.Wait(); err != nil || applied.Steps != 2 || !object.IsKind(taken, object.KindPrecondition) {
 				if round >= 3 {
-					t.Fatalf("%d of the holder's calls were applied (%v), and the other create returned %v", applied.Calls, err, taken)
+					t.Fatalf("%d of the holder's calls were applied (%v), and the other create returned %v", applied.Steps, err, taken)
 				}
 				return errors.New("the holder was overtaken")
 			}
 			return nil
 		})
+	})
+}
+
+// A mount of 0.4.0 may have queued the rmdir, so a reader must not find the directory by its name alone.
+func TestReaderOfAMarkedDirectoryEndsTheClaim(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		h, root := NewHolder(t, n), BoxRoot(t, n)
+		CreateIn(t, n, root, "sub", replication.NewNode{Type: object.TypeDirectory, Mode: 0o755})
+		for by, read := range map[string]func(){
+			"inode": func() { _, err := n.Lookup(ctx, root, "sub"); Must(t, err) },
+			"key":   func() { PutWith(t, n, "sub/", "", replication.PutOptions{}) },
+		} {
+			read() // the node caches the name
+			h.ClaimNames(root, "sub/")
+			for range 2 { // the second time after a reader has seen the mark
+				read()
+				Must(t, n.Parts.Coord.InView(ctx, root.Partition(), func(v *namespace.View) error {
+					claim, err := v.Claim(root)
+					if claim.Index != 0 {
+						t.Errorf("a reader by %s has left the claim", by)
+					}
+					return err
+				}))
+				h.ClaimNames(root)
+			}
+		}
 	})
 }

@@ -28,19 +28,10 @@ import (
 func TestHolderRemovesADirectoryOfTheSamePartitionInOneEntry(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
-		h, directory := NewHolder(t, n), replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}
-		parent := CreateIn(t, n, BoxRoot(t, n), "parent", directory)
-		first, _, err := h.Create(replication.DelegatedCreation{Dir: parent, Name: "file", Reserve: true}, "")
-		Must(t, err)
-		empty, full := first.ID+1, first.ID+2
-		batch := replication.DelegatedBatch{Calls: []replication.DelegatedCall{
-			{Op: replication.DelegatedCreate, Dir: parent, Name: "empty", Inode: empty, Node: directory},
-			{Op: replication.DelegatedCreate, Dir: parent, Name: "full", Inode: full, Node: directory},
-			{Op: replication.DelegatedCreate, Dir: full, Name: "inner", Inode: full + 1, Node: directory},
-		}}
-		if applied, err := n.ApplyBatch(h.Own(), batch); err != nil || applied.Calls != len(batch.Calls) {
-			t.Fatalf("the batch: %+v, %v", applied, err)
-		}
+		parent := CreateIn(t, n, BoxRoot(t, n), "parent", replication.NewNode{Type: object.TypeDirectory, Mode: 0o755})
+		h := NewLogIn(t, n, parent)
+		h.Send(h.Mkdir("empty"), h.Mkdir("full"), h.Mkdir("full/inner"))
+		empty := h.IDs["empty"]
 		assert.Kind(t, n.Rmdir(h.Own(), parent, "full"), object.KindNotEmpty)
 
 		h.Acquire(parent)
@@ -56,7 +47,7 @@ func TestHolderRemovesADirectoryOfTheSamePartitionInOneEntry(t *testing.T) {
 		}
 		Must(t, n.Rmdir(replication.WithToken(replication.WithHolder(ctx, h.ID), replication.Token{Session: h.Session, Seq: h.Seq, Retry: true}), parent, "empty"))
 		assert.Kind(t, n.Rmdir(h.Own(), parent, "empty"), object.KindNotFound)
-		_, err = n.GetAttr(ctx, empty)
+		_, err := n.GetAttr(ctx, empty)
 		assert.Kind(t, err, object.KindStale)
 		CheckWholeAtRest(t, n)
 	})
@@ -67,9 +58,9 @@ func TestReservedInodeIDsWorkOnceAndOnlyForTheirHolder(t *testing.T) {
 		n, _ := NewNode(t)
 		h := NewHolder(t, n)
 		dir := CreateIn(t, n, BoxRoot(t, n), "d", replication.NewNode{Type: object.TypeDirectory, Mode: 0o2755, GID: 7})
-		first, claimed, err := h.Create(replication.DelegatedCreation{Dir: dir, Name: "first", Reserve: true}, "")
-		if err != nil || !claimed {
-			t.Fatalf("claimed: %v, %v", claimed, err)
+		first, reserved, err := h.Create(replication.DelegatedCreation{Dir: dir, Name: "first", Reserve: true}, "")
+		if err != nil || !reserved {
+			t.Fatalf("reserved: %v, %v", reserved, err)
 		}
 		id := first.ID + 2
 		if _, _, err := NewHolder(t, n).Create(replication.DelegatedCreation{Dir: dir, Name: "foreign", ID: id}, ""); !object.IsKind(err, object.KindInvalid) {
@@ -161,11 +152,12 @@ func othersRecallADelegatedDirectory(t *testing.T) {
 		t.Log(name)
 		h := NewHolder(t, n)
 		at := tree{name: name, dir: CreateIn(t, n, root, name, replication.NewNode{Type: object.TypeDirectory, Mode: 0o755})}
-		file, _, err := h.Create(replication.DelegatedCreation{Dir: at.dir, Name: "f", Claim: true}, "")
+		file, _, err := h.Create(replication.DelegatedCreation{Dir: at.dir, Name: "f"}, "")
 		Must(t, err)
 		at.file = file.ID
+		claim := h.ClaimNames(at.dir)
 		page := h.Acquire(at.dir)
-		if len(page.Entries) != 1 || !page.Entries[0].Covered || page.Grant.Claim != file.Change {
+		if len(page.Entries) != 1 || !page.Entries[0].Covered || page.Grant.Claim != claim {
 			t.Fatalf("the page is %+v with %+v", page, page.Grant)
 		}
 		Must(t, test.do(h, at))
@@ -323,9 +315,10 @@ func TestListingEndsWhileAMountClaimsNewDirectories(t *testing.T) {
 		var claimed []object.InodeID // the newest in the root
 		claimNew := func(parent object.InodeID) object.InodeID {
 			made++ // the new directory sorts first, so that even a short page reaches it
-			dir, _, err := h.Create(replication.DelegatedCreation{Dir: parent, Name: fmt.Sprint(9999 - made), Claim: true,
+			dir, _, err := h.Create(replication.DelegatedCreation{Dir: parent, Name: fmt.Sprint(9999 - made),
 				Node: replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}}, "")
 			Must(t, err)
+			h.ClaimNames(dir.ID)
 			return dir.ID
 		}
 		n.Parts.Coord.Hooks.BetweenReads.Store(new(func() {

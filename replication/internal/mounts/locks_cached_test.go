@@ -6,12 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -29,9 +27,6 @@ func TestRecallsOfCachedLocks(t *testing.T) {
 		_, err := nodes[0].CreateBucket(t.Context(), "box", "me")
 		Must(t, err)
 		AwaitThreeReplicas(t, nodes[0])
-		for _, n := range nodes {
-			Must(t, n.Parts.Coord.Require(t.Context(), formats.Delegations))
-		}
 		f, k := NewFile(t, nodes[0], BoxRoot(t, nodes[0]), "f", "x").ID, ExclusiveLock(1, 0, 9)
 		holder, other := NewLocker(t, nodes[1]), NewLocker(t, nodes[2])
 
@@ -67,18 +62,5 @@ func TestRecallsOfCachedLocks(t *testing.T) {
 		_, err = holder.Node.LockRecalls(t.Context(), holder.Session, 0)
 		assert.Kind(t, err, object.KindSessionEnded)
 		Must(t, decided(t, "the lock of an ended session", other.Waits(f, k)))
-	})
-}
-
-func TestMarkersNeedProtocol10(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n, err := OpenSpeaking(t, MemberConfig(t, "n1"), transport.MinVersion, formats.Delegations.Protocol()-1)
-		Must(t, err)
-		_, err = n.CreateBucket(t.Context(), "box", "me")
-		Must(t, err)
-		f, l := NewFile(t, n, BoxRoot(t, n), "f", "x").ID, NewLocker(t, n)
-		_, err = n.Lock(l.Next(), f, MarkerLock(1, 1), 0)
-		assert.Kind(t, err, object.KindNotSupported)
-		assert.Kind(t, n.Unlock(l.Next(), f, MarkerLock(1, 1)), object.KindNotSupported)
 	})
 }

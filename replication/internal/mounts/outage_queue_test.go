@@ -26,10 +26,10 @@ func TestDemotionWaitsForAQueueOfAnEarlierTerm(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				cfg := NewConfig(t)
-				n, q := OpenMember(t, cfg), &Queue{Holder: &Holder{}}
+				n, q := OpenMember(t, cfg), &Log{Holder: &Holder{}}
 				_, err := n.CreateBucket(t.Context(), "box", "me")
 				if Must(t, err); c.mounted {
-					q = NewQueue(t, n, DirApartFrom(t, n, "dir"))
+					q = NewLogIn(t, n, DirApartFrom(t, n, "dir"))
 					q.Acquire(q.IDs["."])
 				}
 				Must(t, n.Close())
@@ -61,14 +61,14 @@ func TestDemotionWaitsForAQueueOfAnEarlierTerm(t *testing.T) {
 // partitions, and stays in each for longer than a recall waits for a silent holder.
 func TestDemotionWaitsForALateQueue(t *testing.T) {
 	for name, c := range map[string]struct {
-		quota        replication.Quota // has the node apply the calls one by one, since the holder takes no grants
+		quota        replication.Quota // of which the holder takes no grants
 		delegated    bool              // it has another directory in each partition, which no recall concerns
 		calls        int
 		every, waits time.Duration
 	}{
-		"batches":      {calls: 45, every: time.Second, waits: 54 * time.Second},
-		"single calls": {quota: replication.Quota{Bytes: 1 << 30}, calls: 45, every: time.Second, waits: 54 * time.Second},
-		"single calls beside a delegation": {quota: replication.Quota{Bytes: 1 << 30}, delegated: true,
+		"plain": {calls: 45, every: time.Second, waits: 54 * time.Second},
+		"quota": {quota: replication.Quota{Bytes: 1 << 30}, calls: 45, every: time.Second, waits: 54 * time.Second},
+		"quota beside a delegation": {quota: replication.Quota{Bytes: 1 << 30}, delegated: true,
 			calls: 45, every: time.Second, waits: 54 * time.Second},
 		"no end": {calls: 66, every: 5 * time.Second, waits: 5 * time.Minute},
 	} {
@@ -76,10 +76,10 @@ func TestDemotionWaitsForALateQueue(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				n, _ := NewNode(t)
 				var dirs []object.InodeID
-				var queues []*Queue
+				var queues []*Log
 				for i := range 3 {
 					dirs = append(dirs, DirApartFrom(t, n, strconv.Itoa(i), dirs...))
-					queues = append(queues, NewQueue(t, n, dirs[i]))
+					queues = append(queues, NewLogIn(t, n, dirs[i]))
 					if c.delegated {
 						queues[i].Acquire(DirIn(t, n, BoxRoot(t, n), "other"+strconv.Itoa(i), dirs[i].Partition()))
 					}
@@ -120,7 +120,7 @@ func TestDemotionDoesNotWaitForUnqueuedRemovals(t *testing.T) {
 		Must(t, n.SetVersioning(ctx, "box", true))
 		MustPut(t, n, "plain", []byte("text"))
 		MustPut(t, n, "held", []byte("text"))
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
 		q.Send(q.Mkdir("sub"))
 		time.Sleep(15 * time.Second)
 		announceReadOnly(t, n, demoted.Root)
@@ -144,7 +144,7 @@ func TestClockStepKeepsReservedIDs(t *testing.T) {
 		_, err := n.CreateBucket(t.Context(), "box", "me")
 		Must(t, err)
 		dir := DirApartFrom(t, n, "dir")
-		active, idle := NewQueue(t, n, dir), NewQueue(t, n, dir)
+		active, idle := NewLogIn(t, n, dir), NewLogIn(t, n, dir)
 		time.Sleep(2 * grace)
 
 		host.SetWallClockAhead(48 * time.Hour)
@@ -153,7 +153,7 @@ func TestClockStepKeepsReservedIDs(t *testing.T) {
 		time.Sleep(grace)
 		Must(t, n.Parts.GC.ExpireSessions(t.Context(), grace))
 		active.Send(active.File("second", "text"))
-		if _, err := n.ApplyBatch(idle.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{idle.File("late", "text")}}); err == nil {
+		if _, err := idle.Try(false, idle.File("late", "text")); err == nil {
 			t.Error("the IDs of an idle holder are still reserved")
 		}
 	})
@@ -167,7 +167,7 @@ func TestLongOutageKeepsReservedIDsAndStoredResults(t *testing.T) {
 		n := OpenMember(t, cfg)
 		_, err := n.CreateBucket(t.Context(), "box", "me")
 		Must(t, err)
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
 		unanswered := q.File("unanswered", "text")
 		q.Send(unanswered)
 		Must(t, n.Close())
@@ -175,9 +175,8 @@ func TestLongOutageKeepsReservedIDsAndStoredResults(t *testing.T) {
 		host.SetWallClockAhead(48 * time.Hour)
 		q.Node = OpenMember(t, cfg)
 		time.Sleep(3 * time.Minute)
-		retry := replication.WithToken(replication.WithHolder(t.Context(), q.ID), replication.Token{Session: q.Session, Seq: q.Seq, Retry: true})
-		if _, err := q.Node.ApplyBatch(retry, replication.DelegatedBatch{Calls: []replication.DelegatedCall{unanswered}}); err != nil {
-			t.Errorf("the retry of a batch that was applied: %v", err)
+		if _, err := q.Try(true, unanswered); err != nil {
+			t.Errorf("the retry of a step that was applied: %v", err)
 		}
 		q.Send(q.File("queued", "text"))
 	})

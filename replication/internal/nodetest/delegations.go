@@ -5,7 +5,6 @@ import (
 	"context"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -22,7 +21,6 @@ type Holder struct {
 
 // NewHolder returns a holder with a new session and no delegations.
 func NewHolder(t *testing.T, n *Node) *Holder {
-	Must(t, n.Parts.Coord.Require(t.Context(), formats.QueuedConditions))
 	return &Holder{t: t, Node: n, ID: types.RandomID(), Session: types.RandomID()}
 }
 
@@ -65,66 +63,12 @@ func (h *Holder) Create(c replication.DelegatedCreation, content string) (*objec
 	return h.Node.CreateDelegated(h.Own(), c)
 }
 
-// UseTrees makes the queued calls of formats.QueuedTrees, and some that the log must refuse.
-func UseTrees(t *testing.T, n *Node, root object.InodeID) {
-	h, directory, file := NewHolder(t, n), replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, replication.NewNode{Type: object.TypeRegular, Mode: 0o644}
-	dir := CreateIn(t, n, root, "tree", directory)
-	first, _, err := h.Create(replication.DelegatedCreation{Dir: dir, Name: "first", Reserve: true}, "text")
-	Must(t, err)
-	apply := func(calls ...replication.DelegatedCall) {
-		t.Helper()
-		if applied, err := n.ApplyBatch(h.Own(), replication.DelegatedBatch{Calls: calls}); err != nil || applied.Calls != len(calls) {
-			t.Fatalf("the batch: %+v, %v", applied, err)
-		}
-	}
-	refuse := func(kind object.Kind, call replication.DelegatedCall) {
-		t.Helper()
-		if _, err := n.ApplyBatch(h.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{call}}); !object.IsKind(err, kind) {
-			t.Errorf("%+v: got %v, want kind %s", call, err, kind)
-		}
-	}
-	wantMarked := func(name string, isDir, want bool) {
-		t.Helper()
-		Must(t, n.Parts.Coord.InView(t.Context(), dir.Partition(), func(v *namespace.View) error {
-			e, err := v.LookupOne(dir, name, isDir)
-			if err == nil && e.Marked != want {
-				t.Errorf("%q is marked: %t, want %t", name, e.Marked, want)
-			}
-			return err
-		}))
-	}
-	sub, link, small, large, linked := first.ID+1, first.ID+2, first.ID+3, first.ID+4, first.ID+5
-	apply(replication.DelegatedCall{Op: replication.DelegatedCreate, Dir: dir, Name: "sub", Inode: sub, Node: directory},
-		replication.DelegatedCall{Op: replication.DelegatedCreate, Dir: sub, Name: "link", Inode: link, Node: replication.NewNode{Type: object.TypeSymlink, Target: "../first"}},
-		replication.DelegatedCall{Op: replication.DelegatedCreate, Dir: dir, Name: "small", Inode: small, Node: file, Unfilled: true},
-		replication.DelegatedCall{Op: replication.DelegatedCreate, Dir: dir, Name: "large", Inode: large, Node: file, Unfilled: true},
-		replication.DelegatedCall{Op: replication.DelegatedCreate, Dir: dir, Name: "linked", Inode: linked, Node: file, Unfilled: true},
-		replication.DelegatedCall{Op: replication.DelegatedClaim, Dir: dir, Subdirs: []string{"sub"}})
-	wantMarked("sub", true, true)
-	wantMarked("small", false, true)
-	if got, err := n.GetAttr(t.Context(), link); err != nil || got.Target != "../first" || got.Size != 8 {
-		t.Errorf("the link is %+v, %v", got, err)
-	}
-
-	text := []byte("text")
-	_, err = n.Link(h.Own(), linked, dir, "other")
-	Must(t, err)
-	refuse(object.KindConflict, replication.DelegatedCall{Op: replication.DelegatedFill, Dir: dir, Name: "linked", Inode: linked, Content: text})
-	refuse(object.KindConflict, replication.DelegatedCall{Op: replication.DelegatedFill, Dir: dir, Name: "first", Inode: first.ID, Content: text})
-	refuse(object.KindConflict, replication.DelegatedCall{Op: replication.DelegatedFill, Dir: dir, Name: "small", Inode: large, Content: text})
-	refuse(object.KindConflict, replication.DelegatedCall{Op: replication.DelegatedFill, Dir: dir, Name: "small", Inode: small, Content: text, SeenChange: 1, SeenCtime: 1})
-	refuse(object.KindNotEmpty, replication.DelegatedCall{Op: replication.DelegatedRmdir, Dir: dir, Name: "sub", Inode: sub})
-	refuse(object.KindConflict, replication.DelegatedCall{Op: replication.DelegatedRmdir, Dir: dir, Name: "sub", Inode: dir})
-	apply(replication.DelegatedCall{Op: replication.DelegatedFill, Dir: dir, Name: "small", Inode: small, Content: text, Attr: replication.SetAttr{Mtime: new(int64(1000))}},
-		replication.DelegatedCall{Op: replication.DelegatedFill, Dir: dir, Name: "large", Inode: large, Content: RandomBytes(3, 40_000)},
-		replication.DelegatedCall{Op: replication.DelegatedUnlink, Dir: sub, Name: "link", Inode: link},
-		replication.DelegatedCall{Op: replication.DelegatedRmdir, Dir: dir, Name: "sub", Inode: sub, At: 2000})
-	wantMarked("small", false, false)
-	if got, err := n.GetAttr(t.Context(), small); err != nil || got.Size != 4 || got.Mtime != 1000 || got.Version == small.Born() ||
-		got.ETagValue != "1cb251ec0d568de6a929b520c4aed8d1" {
-		t.Errorf("the filled file is %+v, %v", got, err)
-	}
-	if got, err := n.GetAttr(t.Context(), dir); err != nil || got.Nlink != 2 || got.Mtime != 2000 {
-		t.Errorf("the directory is %+v, %v", got, err)
-	}
+// ClaimNames makes the claim that a mount of 0.4.0 leaves behind, and returns its index. It marks the names, of
+// which those of directories end with a slash.
+func (h *Holder) ClaimNames(dir object.InodeID, names ...string) uint64 {
+	h.t.Helper()
+	step := namespace.Step{Claim: &namespace.ClaimNames{Dir: dir, Names: names, Inodes: true}}
+	r, err := h.Node.Parts.Coord.Apply(h.Own(), dir.Partition(), &namespace.Command{Holder: h.ID, Batch: &namespace.Batch{Steps: []namespace.Step{step}}})
+	Must(h.t, err)
+	return r.Index
 }

@@ -1,12 +1,13 @@
 package nodetest
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"path"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,13 +24,28 @@ type Log struct {
 
 // NewLog returns the log of a new holder, which has seen the inodes at some paths as they are now.
 func NewLog(t *testing.T, n *Node, ids map[string]object.InodeID) *Log {
-	Must(t, n.Parts.Coord.Require(t.Context(), formats.QueuedLog))
 	l := &Log{Holder: NewHolder(t, n), IDs: map[string]object.InodeID{".": BoxRoot(t, n)}, Parts: map[object.InodeID]object.InodeID{},
 		seen: map[object.InodeID]uint64{}, free: map[object.PartitionID][]object.InodeID{}}
 	maps.Copy(l.IDs, ids)
 	for _, id := range l.IDs {
 		l.seen[id] = AttrOf(t, n, id).Change
 	}
+	return l
+}
+
+// NewLogIn is NewLog with dir as ".", and some of its names. The holder has reserved inode IDs there, and
+// has asked for the claim of the directory unless that is split.
+func NewLogIn(t *testing.T, n *Node, dir object.InodeID, names ...string) *Log {
+	ids := map[string]object.InodeID{".": dir}
+	for _, name := range names {
+		found, err := n.Lookup(t.Context(), dir, name)
+		Must(t, err)
+		ids[name] = found.ID
+	}
+	l := NewLog(t, n, ids)
+	l.reserve(dir)
+	_, err := n.Claim(replication.WithHolder(t.Context(), l.ID), []replication.WantedClaim{{Dir: dir}})
+	Must(t, err)
 	return l
 }
 
@@ -44,29 +60,31 @@ func (l *Log) Step(op replication.QueuedOp, name string) replication.QueuedStep 
 // Seen returns the state of an inode that the holder knows. It never learns of later ones.
 func (l *Log) Seen(id object.InodeID) uint64 { return max(l.seen[id], id.Born()) }
 
+// reserve returns the partition of a directory's new inodes. It reserves IDs there, if the holder has none.
+func (l *Log) reserve(dir object.InodeID) object.PartitionID {
+	in := cmp.Or(l.Parts[dir], dir).Partition()
+	if len(l.free[in]) > 0 {
+		return in
+	}
+	l.Seq++
+	reserve := replication.QueuedStep{Op: replication.QueuedReserve, Seq: l.Seq, Dir: dir, Part: l.Parts[dir]}
+	for id := range l.seen { // dir may be queued
+		if _, exists := l.seen[dir]; !exists && id.Partition() == in && reserve.Part == 0 {
+			reserve.Dir = id
+		}
+	}
+	run := l.Send(reserve).Runs[0]
+	for ordinal := range uint8(255) {
+		l.free[in] = append(l.free[in], object.NewInodeID(in, run.Index, ordinal+1))
+	}
+	return in
+}
+
 // Create builds the step that creates an inode. It reserves inode IDs first, if it has none.
 func (l *Log) Create(name string, node replication.NewNode) replication.QueuedStep {
 	dir := l.IDs[path.Dir(name)]
-	in := dir
-	if part := l.Parts[dir]; part != 0 {
-		in = part
-	}
-	if len(l.free[in.Partition()]) == 0 {
-		reserve := replication.QueuedStep{Op: replication.QueuedReserve, Dir: dir, Part: l.Parts[dir]}
-		for id := range l.seen { // dir may be queued
-			if id.Partition() == in.Partition() && reserve.Part == 0 {
-				reserve.Dir = id
-			}
-		}
-		l.Seq++
-		reserve.Seq = l.Seq
-		run := l.Send(reserve).Runs[0]
-		for ordinal := range uint8(255) {
-			l.free[run.Partition] = append(l.free[run.Partition], object.NewInodeID(run.Partition, run.Index, ordinal+1))
-		}
-	}
-	free := l.free[in.Partition()]
-	l.IDs[name], l.free[in.Partition()] = free[0], free[1:]
+	in := l.reserve(dir)
+	l.IDs[name], l.free[in] = l.free[in][0], l.free[in][1:]
 	s := l.Step(replication.QueuedCreate, name)
 	s.Node, s.Part = node, l.Parts[dir]
 	return s
@@ -173,4 +191,42 @@ func (l *Log) WantRuns(want int, steps ...replication.QueuedStep) {
 	if runs := l.Send(steps...).Runs; len(runs) != want {
 		l.t.Errorf("%d steps took the runs %+v, want %d", len(steps), runs, want)
 	}
+}
+
+// WantEntries sends the steps, and checks the number of their log entries.
+func (l *Log) WantEntries(want int, steps ...replication.QueuedStep) {
+	l.t.Helper()
+	if got := EntriesOf(l.Node, func() { l.Send(steps...) }); got != want {
+		l.t.Errorf("%d steps took %d entries, want %d", len(steps), got, want)
+	}
+}
+
+// UnlinkQueued sends the removal of a file's name as the first step of a new holder.
+func UnlinkQueued(ctx context.Context, n *Node, dir object.InodeID, name string, file *object.Inode) error {
+	token := NewToken()
+	step := replication.QueuedStep{Op: replication.QueuedUnlink, Seq: token.Seq, At: n.Parts.Cluster.Now().UnixNano(),
+		Dir: dir, Name: name, Inode: file.ID, Seen: file.Change}
+	_, err := n.ApplyLog(replication.WithToken(replication.WithHolder(ctx, token.Session), token), replication.QueuedLog{Steps: []replication.QueuedStep{step}})
+	return err
+}
+
+// UseVersionedLogs leaves versions in directories of each kind, in the versioned bucket "box".
+func UseVersionedLogs(t *testing.T, n *Node) {
+	root := BoxRoot(t, n)
+	l := NewLogIn(t, n, root)
+	l.WantEntries(1, l.Mkdir("a"), l.Mkdir("a/b"), l.File("a/b/.f", "1"), l.Rename("a/b/.f", "a/b/f"), l.File("a/g", "2"))
+	l.WantEntries(1, l.Unlink("a/b/f"), l.Unlink("a/g"), l.File("a/g", "3"), l.Unlink("a/g"), l.File("a/g", "4"))
+
+	// The versions of a directory in another partition take one transaction, and those below it none.
+	first := DirApartFrom(t, n, "far", root)
+	l = NewLogIn(t, n, first)
+	l.WantEntries(1, l.Mkdir("sub"), l.File("sub/f", "5"), l.File("g", "6"))
+	l.WantEntries(3, l.Unlink("sub/f"), l.Unlink("g"))
+	Must(t, errors.Join(n.Rmdir(l.Own(), first, "sub"), n.Rmdir(l.Own(), root, "far")))
+
+	// Its successor finds the versions elsewhere: one transaction links all files.
+	l = NewLogIn(t, n, DirApartFrom(t, n, "far", first))
+	l.WantEntries(1, l.Mkdir("sub"), l.File("sub/f", "7"), l.File("g", "8"))
+	l.WantEntries(3, l.Unlink("sub/f"), l.Unlink("g"))
+	l.WantEntries(4, l.File("g", "9"), l.Unlink("g"))
 }

@@ -31,7 +31,7 @@ func UseSplits(t *testing.T, n *Node) {
 		MustPut(t, n, "wide/"+name, []byte(name))
 	}
 	dir := Mkdirs(t, n, "wide")
-	late := NewQueue(t, n, dir)
+	late := NewLogIn(t, n, dir)
 	Must(t, n.Parts.Splitter.Split(ctx, dir, both))
 	Must(t, n.Parts.Splitter.Split(ctx, AttrOf(t, n, dir).Split.Fragments[0], both))
 	late.Send(late.File("queued", "late"), late.Mkdir("made"))
@@ -98,41 +98,6 @@ func LoseSplit(t *testing.T, n *Node, name string, partitions []object.Partition
 	return dir, names
 }
 
-// SplitQueue is a queue in a split directory, whose calls one part decides.
-type SplitQueue struct {
-	*Queue
-	dir, Part object.InodeID
-}
-
-// NewSplitQueue claims a split directory, and marks names in it.
-func NewSplitQueue(t *testing.T, n *Node, dir, part object.InodeID, marked ...string) SplitQueue {
-	q := SplitQueue{&Queue{Holder: NewHolder(t, n), IDs: map[string]object.InodeID{".": dir}}, dir, part}
-	for _, name := range marked {
-		file, err := n.Lookup(t.Context(), dir, name)
-		Must(t, err)
-		q.IDs[name] = file.ID
-	}
-	applied, err := q.Apply(true, replication.DelegatedCall{Op: replication.DelegatedClaim, Dir: dir, Names: marked})
-	Must(t, err)
-	q.Next = object.NewInodeID(part.Partition(), applied.Index, 1)
-	return q
-}
-
-// InPart addresses the calls in the split directory to the queue's part.
-func (q SplitQueue) InPart(calls ...replication.DelegatedCall) []replication.DelegatedCall {
-	for i := range calls {
-		if calls[i].Dir == q.dir {
-			calls[i].Part = q.Part
-		}
-	}
-	return calls
-}
-
-// Apply sends calls as one batch.
-func (q SplitQueue) Apply(reserve bool, calls ...replication.DelegatedCall) (replication.DelegatedApplied, error) {
-	return q.Node.ApplyBatch(q.Own(), replication.DelegatedBatch{Reserve: reserve, Calls: q.InPart(calls...)})
-}
-
 // SplitWithFiles returns a split directory with the file "before" from before the split, and "after".
 func SplitWithFiles(t *testing.T, n *Node, name string, partitions []object.PartitionID) *object.Inode {
 	dir := Mkdirs(t, n, name)
@@ -142,25 +107,21 @@ func SplitWithFiles(t *testing.T, n *Node, name string, partitions []object.Part
 	return AttrOf(t, n, dir)
 }
 
-// SendEveryCall sends each kind of call, and returns how many requests that took.
-func (q SplitQueue) SendEveryCall() int {
-	link, unfilled := q.Call(replication.DelegatedCreate, "link"), q.File("unfilled", "")
-	link.Node, unfilled.Unfilled = replication.NewNode{Type: object.TypeSymlink, Target: "new"}, true
-	mark := replication.DelegatedCall{Op: replication.DelegatedClaim, Dir: q.dir, Names: []string{"temporary"}}
-	first := q.InPart(q.Unlink("before"), q.Unlink("after"), link, unfilled, q.File("temporary", "new"), mark, q.Mkdir("empty"), q.Mkdir("sub"),
-		q.File("sub/file", "below"))
-	fill := q.Call(replication.DelegatedFill, "unfilled")
-	fill.Content = []byte("filled")
-	return q.Send(append(first, q.InPart(q.Rename("temporary", "new"), q.Rename("link", "moved"), fill, q.Call(replication.DelegatedRmdir, "empty"))...)...)
+// ChangeEveryWay changes a directory of SplitWithFiles, which is ".", with each kind of step on names.
+func (l *Log) ChangeEveryWay() {
+	l.Send(l.Unlink("before"), l.Unlink("after"), l.Create("link", replication.NewNode{Type: object.TypeSymlink, Target: "new"}),
+		l.File("unfilled", ""), l.File("temporary", "new"), l.Mkdir("empty"), l.Mkdir("sub"), l.File("sub/file", "below"),
+		l.Rename("temporary", "new"), l.Rename("link", "moved"), l.Write("unfilled", 0, "filled"), l.Rmdir("empty"))
 }
 
-// UseSplitBatches sends every kind of queued call in a split directory.
-func UseSplitBatches(t *testing.T, n *Node) {
+// UseSplitLogs sends steps of every kind in a split directory.
+func UseSplitLogs(t *testing.T, n *Node) {
 	dir := SplitWithFiles(t, n, "queued", []object.PartitionID{1, 2})
-	q := NewSplitQueue(t, n, dir.ID, dir.Split.Fragments[0], "before", "after")
-	q.SendEveryCall()
-	unreserved := q.File("unreserved", "")
-	unreserved.Inode = q.IDs["new"]
-	_, err := q.Apply(false, q.File("applied", ""), unreserved)
+	l := NewLogIn(t, n, dir.ID, "before", "after")
+	l.Parts[dir.ID] = dir.Split.Fragments[0]
+	l.ChangeEveryWay()
+	applied, unreserved := l.File("applied", ""), l.File("unreserved", "")
+	unreserved.Inode = l.IDs["new"]
+	_, err := l.Try(false, applied, unreserved)
 	Must(t, err)
 }

@@ -39,11 +39,10 @@ var Arrivals = map[string]func(Arrangement) (arrive func()){
 		return func() { Must(p, p.Node.Rename(p.Context(), from, "temporary", p.Dir, "h", replication.RenameFlags{})) }
 	},
 	"queued create": func(p Arrangement) func() {
+		q := NewLogIn(p.T, p.Node, p.Dir)
 		if AttrOf(p.T, p.Node, p.Dir).Split != nil {
-			q := NewSplitQueue(p.T, p.Node, p.Dir, p.Dir)
-			return func() { q.Send(q.InPart(q.File("h", "late"))...) }
+			q.Parts[p.Dir] = p.Dir
 		}
-		q := NewQueue(p.T, p.Node, p.Dir)
 		return func() { q.Send(q.File("h", "late")) }
 	},
 }
@@ -55,15 +54,9 @@ var Departures = map[string]func(Arrangement) error{
 		return p.Node.Rename(p.Context(), p.Dir, "h", p.Dir, "away", replication.RenameFlags{})
 	},
 	"queued unlink": func(p Arrangement) error {
-		part := p.Dir
-		if AttrOf(p.T, p.Node, p.Dir).Split == nil {
-			part = 0
-		}
 		file, err := p.Node.Lookup(p.Context(), p.Dir, "h")
 		Must(p, err)
-		_, err = p.Node.ApplyBatch(NewHolder(p.T, p.Node).Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{
-			{Op: replication.DelegatedUnlink, Dir: p.Dir, Part: part, Name: "h", Inode: file.ID, SeenChange: file.Change, SeenCtime: file.Ctime}}})
-		return err
+		return UnlinkQueued(p.Context(), p.Node, p.Dir, "h", file)
 	},
 	"rename afar": func(p Arrangement) error {
 		return p.Node.Rename(p.Context(), p.Dir, "h", p.elsewhere("to"), "away", replication.RenameFlags{})

@@ -105,7 +105,7 @@ func TestRecoveredNodeServesIfItCannotPlaceTheDirectories(t *testing.T) {
 	}
 }
 
-// wantRemovalsRefused tries to remove the file box/stale/d/f by key, by name and in a batch.
+// wantRemovalsRefused tries to remove the file box/stale/d/f by key, by name and in a log.
 func wantRemovalsRefused(t *testing.T, n *Node) {
 	t.Helper()
 	ctx := replication.WithHolder(t.Context(), object.ClientID{1})
@@ -115,8 +115,7 @@ func wantRemovalsRefused(t *testing.T, n *Node) {
 	Must(t, err)
 	assert.Kind(t, n.Delete(ctx, "box", "stale/d/f", replication.Conditions{}), object.KindReadOnly)
 	assert.Kind(t, n.Unlink(ctx, dir.Inode.ID, "f"), object.KindReadOnly)
-	_, err = n.ApplyBatch(ctx, replication.DelegatedBatch{Calls: []replication.DelegatedCall{{Op: replication.DelegatedUnlink, Dir: dir.Inode.ID, Name: "f", Inode: file.Inode.ID}}})
-	assert.Kind(t, err, object.KindReadOnly)
+	assert.Kind(t, UnlinkQueued(ctx, n, dir.Inode.ID, "f", file.Inode), object.KindReadOnly)
 }
 
 // Damage that never heals must not forbid removals for good.

@@ -409,7 +409,7 @@ func TestRecountBalancesAtEveryStep(t *testing.T) {
 		UseSnapshots(t, n)
 		UseWhiteouts(t, n)
 		UseSplits(t, n)
-		UseSplitBatches(t, n)
+		UseSplitLogs(t, n)
 		Must(t, n.SetVersioning(ctx, "box", true))
 		UseVersionLinks(t, n)
 		UseVersionEdits(t, n)

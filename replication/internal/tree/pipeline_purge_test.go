@@ -164,8 +164,8 @@ func TestPurgeOfAMarkerUndoesNoLaterDeletion(t *testing.T) {
 			MustPut(p.T, p.Node, "d/f", []byte("new"))
 			return p.Mark
 		},
-		"batch": func(p Arrangement) func() {
-			q := NewQueue(p.T, p.Node, p.Dir)
+		"log": func(p Arrangement) func() {
+			q := NewLogIn(p.T, p.Node, p.Dir)
 			return func() { q.Send(q.File("f", "new"), q.Unlink("f")) }
 		},
 	} {

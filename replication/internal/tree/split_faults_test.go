@@ -408,7 +408,7 @@ func TestQueuedUnlinkInASplitDirectoryCanBeRepeated(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := VersionedNode(t)
 		dir := Mkdirs(t, n, "dir")
-		q := NewQueue(t, n, dir)
+		q := NewLogIn(t, n, dir)
 		q.Send(q.File("file", "old"))
 		unlink := q.Unlink("file")
 		SplitApart(t, n, dir)

@@ -338,23 +338,20 @@ func TestCallsQueuedBeforeASplitAreApplied(t *testing.T) {
 		n, ctx := NewNode(t)
 		Must(t, n.SetVersioning(ctx, "box", true))
 		dir := Mkdirs(t, n, "dir")
-		q := NewQueue(t, n, dir)
-		unfilled := q.File("unfilled", "")
-		unfilled.Unfilled = true
-		q.Send(unfilled, q.File("removed", "old"), q.File("renamed", "old"), q.File("changed", "old"), q.Mkdir("empty"))
-		link, fill, conflicting := q.Call(replication.DelegatedCreate, "link"), q.Call(replication.DelegatedFill, "unfilled"), q.Unlink("changed")
-		link.Node, fill.Content = replication.NewNode{Type: object.TypeSymlink, Target: "new"}, []byte("filled")
-		calls := []replication.DelegatedCall{link, q.File("new", "new"), q.Mkdir("sub"), q.File("sub/file", "below"), q.Unlink("removed"),
-			q.Rename("renamed", "target"), fill, q.Call(replication.DelegatedRmdir, "empty")}
+		q := NewLogIn(t, n, dir)
+		q.Send(q.File("unfilled", ""), q.File("removed", "old"), q.File("renamed", "old"), q.File("changed", "old"), q.Mkdir("empty"))
+		calls := []replication.QueuedStep{q.Create("link", replication.NewNode{Type: object.TypeSymlink, Target: "new"}), q.File("new", "new"),
+			q.Mkdir("sub"), q.File("sub/file", "below"), q.Unlink("removed"), q.Rename("renamed", "target"), q.Write("unfilled", 0, "filled"), q.Rmdir("empty")}
+		conflicting := q.Step(replication.QueuedUnlink, "changed")
 		SplitApart(t, n, dir)
 		time.Sleep(time.Second)
 		WriteAt(t, n, q.IDs["changed"], 0, []byte("NEW"))
 
 		q.Send(calls...)
-		_, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{conflicting}})
+		_, err := q.Try(false, conflicting)
 		assert.Kind(t, err, object.KindConflict)
-		_, err = n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{q.File("target", "taken")}})
-		assert.Kind(t, err, object.KindExists)
+		_, err = q.Try(false, q.File("target", "taken"))
+		assert.Kind(t, err, object.KindConflict)
 		if got, want := namesIn(t, n, dir, 10, func() {}), []string{"changed", "link", "new", "sub/", "target", "unfilled"}; !slices.Equal(got, want) {
 			t.Errorf("the directory has %q, want %q", got, want)
 		}

@@ -116,24 +116,25 @@ func TestRetriedPartFindsItsResultWhenItsBodyCannotBeStored(t *testing.T) {
 	})
 }
 
-// The mount reports a refused batch as lost, so the first attempt must not store it afterwards.
-func TestBatchThatAQuotaRefusesFencesTheFirstAttempt(t *testing.T) {
+// The mount reports a refused step as lost, so the first attempt must not store it afterwards.
+func TestStepThatAQuotaRefusesFencesTheFirstAttempt(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
 		setQuota := func(bytes int64) {
 			_, err := n.SetQuota(ctx, "box", replication.Quota{Bytes: bytes})
 			Must(t, err)
 		}
-		first, retry := Attempts(quota.WithClient(replication.WithHolder(ctx, q.ID), quota.Client{Queues: true}))
-		batch := replication.DelegatedBatch{Calls: []replication.DelegatedCall{q.File("f", "text")}}
+		log := replication.QueuedLog{Steps: []replication.QueuedStep{q.File("f", "text")}}
+		first := quota.WithClient(q.Context(log.Steps[0], false), quota.Client{Queues: true})
+		retry := quota.WithClient(q.Context(log.Steps[0], true), quota.Client{Queues: true})
 		BeforeEntry(n, func(c *namespace.Command) bool { return c.Batch != nil }, func() {
 			setQuota(1)
-			_, err := n.ApplyBatch(retry, batch)
+			_, err := n.ApplyLog(retry, log)
 			assert.Kind(t, err, object.KindQuota)
 			setQuota(0)
 		})
-		_, firstErr := n.ApplyBatch(first, batch)
+		_, firstErr := n.ApplyLog(first, log)
 		if _, err := n.Stat(ctx, "box", "dir/f"); firstErr == nil || err == nil {
 			t.Errorf("the first attempt was applied after its retry had failed: %v", errors.Join(firstErr, err))
 		}

@@ -42,8 +42,6 @@ type Mutation struct {
 	Prepaid bool
 	// Spend, if set, is what the change needs of a quota.
 	Spend *Spend
-	// ClaimFor, if set, claims the directory that the change creates for that holder.
-	ClaimFor namespace.HolderID
 	// Admit, if set, is for the namespace.PutDentry of the bucket that the change creates.
 	Admit *control.AdmitBucket
 	// Within, if set, returns the buckets in which the change has been authorized so far, or nil for all.

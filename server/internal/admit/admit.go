@@ -149,10 +149,10 @@ func (r *Request) Enter(caller Caller) error {
 	r.keepOfSlot(0)
 	r.keepDocument(0)
 	r.caller, r.queue = caller, cmp.Or(caller.Queue, caller.User)
-	r.onCredit = r.class == Flush || caller.ReportPace && caller.User != "" && AsksForCredit(r.http)
+	r.onCredit = r.class == Flush || caller.ReportPace && caller.User != "" && asksForCredit(r.http)
 	if r.class >= Flush {
 		r.queue = fair.Lane(r.queue, "urgent")
-	} else if AsksForCredit(r.http) {
+	} else if asksForCredit(r.http) {
 		r.queue = fair.Lane(r.queue, "mount") // an unlock may be waiting for this flush
 	}
 	r.SetUser(r.queue)

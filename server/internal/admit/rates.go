@@ -51,8 +51,8 @@ func IsThrottled(err error) bool {
 	return is
 }
 
-// AsksForCredit reports whether a request's client keeps to the rates by itself.
-func AsksForCredit(r *http.Request) bool { return prefers(r, credit.Prefer) }
+// asksForCredit reports whether a request's client keeps to the rates by itself.
+func asksForCredit(r *http.Request) bool { return prefers(r, credit.Prefer) }
 
 func prefers(r *http.Request, what string) bool {
 	return slices.ContainsFunc(r.Header["Prefer"], func(v string) bool { return strings.Contains(v, what) })

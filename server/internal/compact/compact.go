@@ -1,4 +1,4 @@
-// Package compact serves connections that were upgraded to an encoding of package frames.
+// Package compact serves connections that were upgraded to the encoding of package frames.
 //
 // Each message is served as the REST request that it stands for, with its own credentials, so
 // authorization, limits, metrics and the audit log are those of that route.
@@ -35,8 +35,7 @@ type Server struct {
 // Upgrade is GET /fs/reads.
 func (s *Server) Upgrade(c *gin.Context) error {
 	r := c.Request
-	protocol := r.Header.Get("Upgrade")
-	if protocol != frames.Protocol && protocol != frames.ReadsProtocol || r.ContentLength != 0 {
+	if r.Header.Get("Upgrade") != frames.Protocol || r.ContentLength != 0 {
 		return object.Errorf(object.KindInvalid, "this request needs the header Upgrade: %s, and takes no body", frames.Protocol)
 	}
 	if !rest.MayUpgrade(r) {
@@ -47,7 +46,7 @@ func (s *Server) Upgrade(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "upgrade", "", "")
 	}
-	uc := newConn(hijacked, buffered.Reader, protocol, r)
+	uc := newConn(hijacked, buffered.Reader, r)
 	if !s.add(uc) {
 		uc.cut()
 		return nil

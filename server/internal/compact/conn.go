@@ -25,10 +25,9 @@ const watchAfter = 50 * time.Millisecond
 // conn is one upgraded connection.
 type conn struct {
 	net.Conn
-	protocol string
-	common   *http.Request // what its requests have in common
-	cancel   context.CancelFunc
-	renewed  time.Time // when the read deadline was set
+	common  *http.Request // what its requests have in common
+	cancel  context.CancelFunc
+	renewed time.Time // when the read deadline was set
 
 	reading wait.Mutex // guards in
 	in      *bufio.Reader
@@ -38,11 +37,11 @@ type conn struct {
 	watcher *time.Timer // nil unless it is set
 }
 
-func newConn(c net.Conn, in *bufio.Reader, protocol string, upgrade *http.Request) *conn {
+func newConn(c net.Conn, in *bufio.Reader, upgrade *http.Request) *conn {
 	ctx, cancel := context.WithCancel(conns.Of(upgrade.Context()).Context())
-	common := &http.Request{Proto: protocol, ProtoMajor: upgrade.ProtoMajor, ProtoMinor: upgrade.ProtoMinor, Host: upgrade.Host,
+	common := &http.Request{Proto: frames.Protocol, ProtoMajor: upgrade.ProtoMajor, ProtoMinor: upgrade.ProtoMinor, Host: upgrade.Host,
 		RemoteAddr: upgrade.RemoteAddr, TLS: upgrade.TLS, Header: http.Header{"User-Agent": upgrade.Header["User-Agent"]}}
-	return &conn{Conn: c, in: in, protocol: protocol, common: common.WithContext(ctx), cancel: cancel}
+	return &conn{Conn: c, in: in, common: common.WithContext(ctx), cancel: cancel}
 }
 
 // cut ends the connection and its request.
@@ -53,7 +52,7 @@ func (c *conn) cut() {
 
 // serve confirms the upgrade, and serves requests until the connection or closing ends.
 func (c *conn) serve(closing context.Context, h http.Handler) error {
-	_, err := io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+c.protocol+"\r\n\r\n")
+	_, err := io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+frames.Protocol+"\r\n\r\n")
 	w, place := &responseWriter{conn: c, header: http.Header{}}, conns.Of(c.common.Context())
 	// The deadline is set first, so that it cannot replace the one of a shutdown.
 	for err == nil && c.renewDeadline() == nil && closing.Err() == nil {
@@ -85,11 +84,7 @@ func (c *conn) renewDeadline() error {
 func (c *conn) readRequest(ctx context.Context) (*http.Request, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
-	read := frames.ReadRequest
-	if c.protocol == frames.ReadsProtocol {
-		read = frames.ReadRangeRequest
-	}
-	m, err := read(c.in)
+	m, err := frames.ReadRequest(c.in)
 	if err != nil {
 		return nil, err
 	}

@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/skshohagmiah/bucketdb/internal/credit"
-	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/frames"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,10 +23,9 @@ var forBrowsers = []string{"Server", "X-Content-Type-Options", "Content-Security
 // responseWriter is the http.ResponseWriter of an upgraded connection. A response with a body must declare
 // its length. But for a range, a short one is sent once the handler has returned, and so after its audit record.
 type responseWriter struct {
-	conn     *conn
-	header   http.Header
-	status   int
-	onCredit bool
+	conn   *conn
+	header http.Header
+	status int
 
 	buffer *responseBuffer // nil until the response has begun
 	unsent []byte
@@ -41,7 +38,7 @@ var errBrokenResponse = object.Errorf(object.KindInternal, "the response does no
 // serve responds to one request. After an error the connection is unusable.
 func (w *responseWriter) serve(h http.Handler, r *http.Request) (err error) {
 	clear(w.header)
-	w.status, w.onCredit = http.StatusOK, admit.AsksForCredit(r)
+	w.status = http.StatusOK
 	defer func() {
 		if recover() != nil { // http.ErrAbortHandler; the middleware recovers and logs the others
 			err = http.ErrAbortHandler
@@ -70,19 +67,13 @@ func (w *responseWriter) begin() {
 	if w.buffer != nil {
 		return
 	}
-	encode := frames.Response.Append
-	if w.conn.protocol == frames.ReadsProtocol {
-		if encode = frames.Response.AppendRange; !w.onCredit {
-			delete(w.header, credit.Header)
-		}
-	}
 	for _, name := range forBrowsers {
 		delete(w.header, name)
 	}
 	length, err := strconv.ParseInt(rest.First(w.header["Content-Length"]), 10, 64)
 	w.buffer, w.left = responseBuffers.Get().(*responseBuffer), length
 	var ok bool
-	if w.unsent, ok = encode(frames.Response{Status: w.status, Length: length, Header: w.header}, w.buffer[:0]); err != nil || !ok {
+	if w.unsent, ok = (frames.Response{Status: w.status, Length: length, Header: w.header}).Append(w.buffer[:0]); err != nil || !ok {
 		w.err = errBrokenResponse
 		w.conn.cancel()
 	}

@@ -1,4 +1,4 @@
-// Package delegations grants and renews the delegations of mounts, and applies their batches.
+// Package delegations grants and renews the delegations of mounts, and applies their logs.
 package delegations
 
 import (
@@ -23,11 +23,9 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
-	ApplyBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
 	ApplyLog(ctx context.Context, l replication.QueuedLog) (replication.QueuedApplied, error)
-	ReplayBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
 	Claim(ctx context.Context, wanted []replication.WantedClaim) ([]replication.GrantedClaim, error)
-	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, claimed bool, _ error)
+	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, reserved bool, _ error)
 	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)
 	DelegateWithin(ctx context.Context, req replication.DelegationRequest, authorize func([]object.InodeID) error) (*replication.DelegationPage, error)
 	HolderOf(id object.ClientID, user string) object.ClientID
@@ -50,10 +48,17 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/fs/dirs/:inode/delegation", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.delegate))
 	handle("PUT", "/fs/dirs/:inode/delegation", rest.Counted, rest.Write|rest.Scoped, s.create)
 	handle("POST", rest.RenewPath, rest.Streaming, rest.Read|rest.Scoped, s.renew)
-	handle("POST", "/fs/delegations/batch", rest.Flush, rest.Write|rest.Scoped, s.batch)
+	handle("POST", "/fs/delegations/batch", rest.Flush, rest.Write|rest.Scoped, refuseBatch)
 	handle("POST", "/fs/delegations/claim", rest.Counted, rest.Write|rest.Scoped, s.claim)
 	handle("POST", "/fs/delegations/log", rest.Flush, rest.Write|rest.Scoped, s.log)
 	handle("POST", "/fs/delegations/unclaim", rest.Urgent, rest.Write|rest.Scoped, s.unclaim)
+}
+
+// refuseBatch is POST /fs/delegations/batch. Its sender drops the queued calls after most errors, but keeps
+// them while the cluster is unavailable.
+func refuseBatch(*gin.Context) error {
+	return object.Errorf(object.KindUnavailable, "this node does not take the writeback batches of release 0.4.0: "+
+		"return a node to 0.5.0 until the mount has stored its queue, and then bring the mount to 0.5.0 or later")
 }
 
 // requireHolder returns the caller's holder, for the routes that need one.
@@ -204,7 +209,7 @@ func (s *Service) create(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	n, claimed, err := s.Node.CreateDelegated(ctx, creation)
+	n, reserved, err := s.Node.CreateDelegated(ctx, creation)
 	if err == nil {
 		err = s.Scope.MarkCreated(c, creation.Dir, creation.Name, n)
 	}
@@ -212,7 +217,7 @@ func (s *Service) create(c *gin.Context) error {
 		return object.WithOp(err, "create", "", creation.Name)
 	}
 	s.IO.CountReceived(max(creation.Write.Size, 0))
-	out := api.DelegatedCreated{Attr: s.Records.WithSpace(c, n).Record(), Parent: s.Records.Parent(c, creation.Dir, creation.Name).Record(), Claimed: claimed}
+	out := api.DelegatedCreated{Attr: s.Records.WithSpace(c, n).Record(), Parent: s.Records.Parent(c, creation.Dir, creation.Name).Record(), Reserved: reserved}
 	if n.IsDir() && in.Seq != 0 {
 		// The directory exists whether or not it can be delegated.
 		out.Page, _ = s.page(c.Request.Context(), c, replication.DelegationRequest{Seq: in.Seq, Dir: n.ID, Limit: wire.DefaultDirLimit})
@@ -231,12 +236,8 @@ func (s *Service) parseCreation(c *gin.Context) (ctx context.Context, in api.Del
 	if err = rest.DecodeJSON(api.HeaderNode+" header", []byte(c.GetHeader(api.HeaderNode)), &in); err != nil {
 		return
 	}
-	// Older mounts would use a claim to defer creates without --writeback. One response covers
-	// both.
-	if out.ID, out.Part = object.InodeID(in.Inode), object.InodeID(in.Part); in.Conditional || !in.Claim {
-		out.Claim, out.Reserve = in.Claim, in.Reserve
-	}
-	out.SavesVersions = c.GetHeader(api.HeaderSavesVersions) == "true"
+	// A mount that asks for a claim would take reserved IDs for one, and queue calls for a batch.
+	out.ID, out.Part, out.Reserve = object.InodeID(in.Inode), object.InodeID(in.Part), in.Reserve && !in.Claim
 	if out.Node, err = wire.NewNode(in.Node); err != nil {
 		return
 	}

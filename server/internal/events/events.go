@@ -20,7 +20,6 @@ import (
 type Node interface {
 	Behind() bool
 	DirHomes(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error)
-	HasBucketStreams() bool
 	LabelMarks() replication.LabelMarks
 	Labels(ctx context.Context, inos ...object.InodeID) (map[object.InodeID]replication.Label, error)
 	Subscribe(since map[object.PartitionID]uint64) *replication.Subscription
@@ -47,14 +46,14 @@ func (s *Service) events(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	st := &stream{Service: s, request: c, standsIn: bucket != 0 && !s.Node.HasBucketStreams()}
+	st := &stream{Service: s, request: c}
 	if scope.ReadsSome(c) {
 		if len(since) > 0 { // a directory may have been in another bucket then
 			return object.Errorf(object.KindPermission, "past events need a role on all buckets: omit since")
 		}
 		st.filter = &streamFilter{Node: s.Node, scope: s.Scope, request: c}
 	}
-	if bucket == 0 || st.standsIn {
+	if bucket == 0 {
 		st.sub = s.Node.Subscribe(since)
 	} else {
 		st.sub = s.Node.SubscribeBucket(bucket)

@@ -35,10 +35,9 @@ var buffers = sync.Pool{New: func() any { return new([batchBytes]byte) }}
 // stream writes a subscription to one client.
 type stream struct {
 	*Service
-	request  *gin.Context
-	sub      *replication.Subscription
-	filter   *streamFilter // nil if the user may read all buckets
-	standsIn bool          // it is the whole stream, until the cluster has those of buckets
+	request *gin.Context
+	sub     *replication.Subscription
+	filter  *streamFilter // nil if the user may read all buckets
 
 	batch     []*replication.SharedEvent
 	more      bool // events are waiting that did not fit the batch
@@ -59,7 +58,7 @@ func (st *stream) run(ctx context.Context) error {
 			st.pause(ctx)
 		}
 		err := st.await(ctx)
-		if ctx.Err() != nil || simhook.Strikes(simhook.DropEventStream) || st.standsIn && st.Node.HasBucketStreams() {
+		if ctx.Err() != nil || simhook.Strikes(simhook.DropEventStream) {
 			return nil
 		}
 		if err != nil {

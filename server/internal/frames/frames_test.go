@@ -2,7 +2,6 @@ package frames
 
 import (
 	"bufio"
-	"bytes"
 	"net/http"
 	"reflect"
 	"strings"
@@ -13,10 +12,6 @@ import (
 
 func reader(b string) *bufio.Reader { return bufio.NewReaderSize(strings.NewReader(b), 32) }
 
-// rangeRequest is what a client of 0.4.0 sends for 4 bytes at offset 3 of version 2 of inode 1.
-const rangeRequest = "\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x04" +
-	"\x00\x09\x02\x00\x01a\x02\x00\x02bc"
-
 // Nodes and clients of different releases share these bytes.
 func TestEncodingIsStable(t *testing.T) {
 	request, ok := Request{Method: "PUT", Target: "/fs/x?y", Length: 4, Header: http.Header{"Prefer": {"a", "bc"}}}.Append(nil)
@@ -25,19 +20,6 @@ func TestEncodingIsStable(t *testing.T) {
 	}
 	response, ok := Response{Status: 206, Length: 4, Header: http.Header{"Etag": {"e"}, "Content-Length": {"4"}}}.Append(nil)
 	if !ok || string(response) != "\x00\x00\x00\x09\x00\x00\x00\x04\x00\xce\x04Etag\x01e" {
-		t.Errorf("the response is %q, %v", response, ok)
-	}
-}
-
-func TestEncodingOfRangeReadsIsStable(t *testing.T) {
-	got, err := ReadRangeRequest(reader(rangeRequest))
-	want := Request{Method: "GET", Target: "/fs/inodes/" + object.InodeID(1).String() + "/content?version=2",
-		Header: http.Header{"Bucketdb-Way": {"a", "bc"}, "Range": {"bytes=3-6"}}}
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("the request is %+v, %v", got, err)
-	}
-	response, ok := Response{Status: 206, Length: 4, Header: http.Header{"Content-Range": {"r"}, "Etag": {"omitted"}}}.AppendRange(nil)
-	if !ok || string(response) != "\x00\xce\x00\x00\x00\x04\x00\x04\x03\x00\x01r" {
 		t.Errorf("the response is %q, %v", response, ok)
 	}
 }
@@ -71,19 +53,12 @@ func TestInexpressibleRequests(t *testing.T) {
 func FuzzRead(f *testing.F) {
 	request, _ := Request{Method: "GET", Target: "/fs/x", Header: http.Header{"Authorization": {"Bearer x"}, "Bucketdb-Way": {"a", ""}}}.Append(nil)
 	response, _ := Response{Status: 206, Length: 4096, Header: http.Header{"Content-Range": {"bytes 0-4095/8192"}}}.Append(nil)
-	for _, seed := range [][]byte{request, response, request[:len(request)-1], response[:9], []byte(rangeRequest)} {
+	for _, seed := range [][]byte{request, response, request[:len(request)-1], response[:9]} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, read := range []func(*bufio.Reader) (Request, error){ReadRequest, ReadRangeRequest} {
-			r, err := read(bufio.NewReader(bytes.NewReader(b)))
-			if err != nil {
-				continue
-			}
+		if r, err := ReadRequest(reader(string(b))); err == nil {
 			encoded, ok := r.Append(nil)
-			if !ok && len(encoded) > maxRequestHead { // names are longer than their indexes
-				continue
-			}
 			if again, err := ReadRequest(reader(string(encoded))); !ok || err != nil || !reflect.DeepEqual(r, again) {
 				t.Errorf("%+v became %+v: %v, %v", r, again, ok, err)
 			}

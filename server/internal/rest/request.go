@@ -253,11 +253,11 @@ func MayUpgrade(r *http.Request) bool {
 }
 
 // IsCompact reports whether a request came over an upgraded connection.
-func IsCompact(r *http.Request) bool { return slices.Contains(upgrades, r.Proto) }
+func IsCompact(r *http.Request) bool { return r.Proto == frames.Protocol }
 
-var upgrades = []string{frames.ReadsProtocol, frames.Protocol}
+var upgrades = []string{frames.Protocol}
 
-// OfferUpgrade offers the compact encodings to the client of a request.
+// OfferUpgrade offers the compact encoding to the client of a request.
 func OfferUpgrade(c *gin.Context) {
 	if MayUpgrade(c.Request) {
 		c.Writer.Header()[frames.HeaderOffer] = upgrades

@@ -17,7 +17,7 @@ import (
 // begun cuts the connection, so that a client never takes a part for the whole.
 type Handler func(c *gin.Context) error
 
-// Router declares a route, which openapi.yaml must document.
+// Router declares a route, which openapi.yaml must document unless it is private to the mount.
 type Router func(method, path string, t Traffic, n Need, h Handler)
 
 // With returns a handler that passes h a value parsed from the request.

@@ -120,28 +120,6 @@ func (g *Guard) BucketByName(c *gin.Context, name string) (replication.Bucket, e
 	return b, err
 }
 
-// VisibleResults returns those of the inodes, read after a batch, that its response may include. If
-// the result was replayed, the calls that name them were never applied.
-func (g *Guard) VisibleResults(c *gin.Context, b replication.DelegatedBatch, inodes []*object.Inode) []*object.Inode {
-	if !ReadsSome(c) {
-		return inodes
-	}
-	st := stateOf(c)
-	for _, call := range b.Calls {
-		st.hints[call.Inode] = []object.Spot{{Dir: call.Dir, Name: cmp.Or(call.NewName, call.Name)}}
-	}
-	host := cmp.Or(b.Calls[0].Part, b.Calls[0].Dir)
-	marks := st.labels[host].Marks // of the batch's one partition; nil if a replayed batch has removed the directory
-	return slices.DeleteFunc(inodes, func(n *object.Inode) bool {
-		if marks != nil && n.ID.Partition() == host.Partition() && marks.Trusts(n) && n.Names() > 0 && st.allowed[n.Home()] > 0 {
-			MarkFound(c, n)
-			return false
-		}
-		delete(st.labels, n.ID)
-		return g.Authorize(c, n.ID, auth.Read) != nil
-	})
-}
-
 // IsAuthorizedAtHome reports whether the request was authorized in the first bucket of an inode, and not
 // only through a link in another.
 func IsAuthorizedAtHome(c *gin.Context, n *object.Inode) bool {

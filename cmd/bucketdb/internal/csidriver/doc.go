@@ -22,7 +22,7 @@
 //   - A published target is never bare: a container that started then would write to the node's
 //     disk without an error. Each mount lies on a guard, a dead mount of the same volume, so the
 //     target fails with ENOTCONN whether the mount dies, is unmounted, or is being replaced. A dead
-//     mount without a guard, as release 0.3.0 leaves it, becomes the guard of the next. Only
+//     mount without a guard becomes the guard of the next. Only
 //     unpublishing, or the failure of the call that placed it, removes a guard.
 //   - A mount that has failed after a crash counts as dead. It is detached, and the next lies on the
 //     guard, so that no mount propagates to a container that still has the failed one.

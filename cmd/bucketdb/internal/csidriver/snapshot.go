@@ -206,10 +206,7 @@ func (c *controller) ListSnapshots(ctx context.Context, r *csi.ListSnapshotsRequ
 // checkNoSnapshots fails if a bucket has snapshots that would keep it after its files are gone.
 func checkNoSnapshots(ctx context.Context, client *api.Client, bucket string) error {
 	all, err := client.BlockingSnapshots(ctx, bucket)
-	switch {
-	case object.IsKind(err, object.KindNotSupported): // an older cluster
-		return nil
-	case len(all) > 0:
+	if len(all) > 0 {
 		return status.Errorf(codes.FailedPrecondition,
 			"the volume %s has %d snapshots, among them %s; delete them first", bucket, len(all), all[0].Name)
 	}

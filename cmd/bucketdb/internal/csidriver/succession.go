@@ -43,8 +43,7 @@ const (
 	maxHandovers  = 4
 )
 
-// NodeGetCapabilities tells a new mounter that this one hands its mounts over. That of release 0.3.0
-// does not implement it.
+// NodeGetCapabilities tells a new mounter that this one hands its mounts over.
 func (*Mounter) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
 	return &csi.NodeGetCapabilitiesResponse{}, nil
 }

@@ -68,13 +68,3 @@ volumeMounts:
   - {name: sockets, mountPath: /csi}
   {{- include "csi.caMount" . | nindent 2 }}
 {{- end }}
-
-{{/* Some text if a mounter of release 0.3.0 runs, which cannot hand its mounts over. */}}
-{{- define "csi.hasOldMounters" -}}
-{{- $labels := include "csi.labels" (list . "mounter") | fromYaml -}}
-{{- range (include "live" . | fromJson).pods -}}
-{{- if deepEqual $labels (pick (.metadata.labels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance") -}}
-{{- if not (include "flagOf" (list .spec "ready-address")) }}yes{{ end -}}
-{{- end -}}
-{{- end -}}
-{{- end }}

@@ -56,11 +56,7 @@ metadata:
   name: {{ .Release.Name }}-csi-mounter
   labels: {{ $labels }}
 spec:
-  {{- if include "csi.hasOldMounters" . }}
-  updateStrategy: {type: OnDelete}
-  {{- else }}
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
-  {{- end }}
   selector:
     matchLabels: {{ $labels }}
   template:

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -222,27 +221,6 @@ func TestRecreatedBucketHasItsOwnStream(t *testing.T) {
 		before := old.heard.Load()
 		if s.wantReport("the new bucket", object.InodeID(b.Root), fresh); old.heard.Load() != before {
 			t.Error("the old mount has heard of the new bucket")
-		}
-	})
-}
-
-func TestStreamIsWholeUntilTheUpgradeIsFinished(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		s := startNeighbors(t, simcluster.Options{Nodes: 1, Protocol: formats.BucketStreams.Protocol() - 1})
-		node := s.cluster.Nodes[0]
-		must(t, node.Stop())
-		node.Protocol = 0
-		node.Start()
-		must(t, node.AwaitStart())
-		file, p := s.put(bucket, "file"), s.follower(1)
-		p.find(object.Spot{Dir: s.root, Name: "file"})
-		s.moveOut(s.root, "file")
-		if s.wantReport("in an open upgrade", file, p); p.streams.Load() != 1 {
-			t.Errorf("the mount has opened %d streams", p.streams.Load())
-		}
-		must(t, s.admin.FinishUpgrade(t.Context()))
-		if time.Sleep(5 * time.Second); !p.core.Events.IsNarrow() {
-			t.Error("the mount keeps the whole stream")
 		}
 	})
 }

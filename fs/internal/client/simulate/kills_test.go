@@ -40,9 +40,6 @@ func (s *scenario) keptProgram(writeback bool) *keptProgram {
 		process := m.host.NewProcess()
 		rest := connect(process)
 		target.Backend, o.Journal, o.OnLoss = cluster.REST{Client: rest}, j, onLoss
-		if s.cannotFence {
-			target.Backend = unfenceable{cluster.REST{Client: rest}}
-		}
 		return clienttest.Process{Client: client.New(target, o), Kill: process.Kill, Close: rest.Close}
 	}, true)}
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sse"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
@@ -38,7 +37,6 @@ const quietTime = 20 * time.Second
 type setting struct {
 	name          string
 	before, after func(*matrix) error
-	protocol      uint64 // unless it is the newest
 }
 
 // All but the first also have a webhook.
@@ -55,7 +53,6 @@ var settings = []setting{
 	{name: "mount-retention", before: versioning(true), after: func(m *matrix) error {
 		return errors.Join(m.retainByDefault(), errorOf(m.admin.SetMountRetention(m.ctx, bucket, true)))
 	}},
-	{name: "versioned-during-an-upgrade", before: versioning(true), protocol: formats.AutomaticProtocol},
 }
 
 func quota(q api.Quota) func(*matrix) error {
@@ -151,7 +148,7 @@ type cell struct {
 
 // runMatrix returns the record of a setting.
 func runMatrix(t *testing.T, set setting, partitions int) string {
-	m := startMatrix(t, partitions, set.protocol)
+	m := startMatrix(t, partitions)
 	if set.name != settings[0].name {
 		must(t, errorOf(m.admin.SetWebhook(m.ctx, bucket, api.Webhook{URL: sim.HTTPServer(t, &m.events).URL})))
 	}
@@ -186,11 +183,11 @@ func runMatrix(t *testing.T, set setting, partitions int) string {
 	return record(cells)
 }
 
-func startMatrix(t *testing.T, partitions int, protocol uint64) *matrix {
+func startMatrix(t *testing.T, partitions int) *matrix {
 	m := &matrix{scenario: &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}, ctx: t.Context()}
 	keys := filepath.Join(t.TempDir(), "keys")
 	must(t, os.WriteFile(keys, []byte(sse.NewKey(time.Now())), 0o600))
-	m.cluster = simcluster.Start(t, simcluster.Options{Nodes: 1, S3: true, Protocol: protocol, Log: &m.log, Server: server.Options{RequireAuth: true},
+	m.cluster = simcluster.Start(t, simcluster.Options{Nodes: 1, S3: true, Log: &m.log, Server: server.Options{RequireAuth: true},
 		Configure: func(c *replication.Config) { c.Partitions, c.EncryptionKeyFile = partitions, keys }})
 	m.addBucketAndUser()
 	must(t, errorOf(m.admin.CreateBucket(m.ctx, otherBucket, "")))

@@ -26,8 +26,6 @@ type scenario struct {
 	tokenLife time.Duration
 	// endpoint, if set, is the only one that new mounts get.
 	endpoint string
-	// cannotFence gives kept programs an unfenceable cluster.
-	cannotFence bool
 
 	log     sim.Log
 	rng     *rand.Rand

@@ -61,15 +61,18 @@ func changeByInode(ctx context.Context, client *api.Client, root object.InodeID,
 		}
 	}
 	held := api.WithGrant(api.WithHolder(ctx, &api.Holder{ID: strings.Repeat("a", 32)}), "")
-	made, err := client.CreateDelegated(held, dir.ID, "first", api.DelegatedCreate{Node: file, Claim: true, Reserve: true, Conditional: true}, nil)
+	made, err := client.CreateDelegated(held, dir.ID, "first", api.DelegatedCreate{Node: file, Reserve: true}, nil)
 	if err != nil {
 		return err
 	}
-	applied, err := client.ApplyBatch(held, api.Batch{Conditional: true, Calls: []api.BatchCall{
-		{Op: api.BatchCreate, Dir: api.ID(dir.ID), Name: "queued", Inode: made.Attr.ID + 1, Node: &file},
-		{Op: api.BatchUnlink, Dir: api.ID(dir.ID), Name: "first", Inode: made.Attr.ID}}})
-	if err != nil || applied.Calls != 2 {
-		return fmt.Errorf("the batch: %+v, %w", applied, err)
+	logged, create := client.Keep(held)
+	_, unlink := client.Keep(held)
+	applied, err := client.ApplyLog(logged, api.Log{Steps: []api.Step{
+		{Op: api.StepCreate, Seq: create.Seq(), Dir: api.ID(dir.ID), Name: "queued", Inode: made.Attr.ID + 1, Node: &file},
+		{Op: api.StepUnlink, Seq: unlink.Seq(), Dir: api.ID(dir.ID), Name: "first", Inode: made.Attr.ID, Seen: made.Attr.Inode().Change}}})
+	create.Done()
+	if unlink.Done(); err != nil || applied.Steps != 2 {
+		return fmt.Errorf("the log: %+v, %w", applied, err)
 	}
 	_, err = client.SetAttr(held, f.ID, api.SetAttr{Mode: new(uint32(0o600))})
 	return errors.Join(err, client.Rename(held, dir.ID, "file", dir.ID, "queued", api.RenameFlags{}),

@@ -5,7 +5,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -26,20 +25,16 @@ type Creation struct {
 	ID object.InodeID
 	// Part, if set, is the fragment of Dir that has the file's name. ID and Reserve then refer to its partition.
 	Part object.InodeID
-	// Claim asks for a claim on Dir or, when a directory is created, on that one. Reserve asks for
-	// inode IDs in Dir's partition.
-	Claim, Reserve bool
-	// SavesVersions says that the holder saves a version before it overwrites a file that it had queued.
-	SavesVersions bool
+	// Reserve asks for inode IDs in the partition of a file.
+	Reserve bool
 }
 
 // Create creates a file or directory for the holder of ctx. It fails with KindExists if the name is
-// taken. claimed reports that a file's entry, whose index is the inode's Change, has claimed the
-// directory as asked; its inode IDs from the second on are then reserved, if that was asked for.
-func (svc *Service) Create(ctx context.Context, mut txn.Mutation, c Creation) (n *object.Inode, claimed bool, err error) {
+// taken. reserved reports that a file's entry, whose index is the inode's Change, has reserved its inode
+// IDs from the second on.
+func (svc *Service) Create(ctx context.Context, mut txn.Mutation, c Creation) (n *object.Inode, reserved bool, err error) {
 	ctx, unbound := svc.Coord.PinHolder(ctx)
-	holder, err := svc.requireHolder(ctx)
-	if err != nil {
+	if err := svc.requireHolder(ctx); err != nil {
 		return nil, false, err
 	}
 	if c.Dir == object.RootInode {
@@ -49,88 +44,63 @@ func (svc *Service) Create(ctx context.Context, mut txn.Mutation, c Creation) (n
 		return nil, false, err
 	}
 	mut = mut.In(c.Dir)
-	// A replayed result does not say what its attempt claimed.
-	claimed = (c.Claim || c.Reserve) && !mut.Token.Retry && svc.mayQueue(ctx, c.Dir)
 	switch c.Node.Type {
 	case object.TypeDirectory:
-		if claimed && c.Claim && svc.mayClaimNew(ctx, &c) {
-			mut.ClaimFor = holder
-		}
 		n, _, err = svc.Files.Create(ctx, mut, c.Dir, c.Name, c.Node, true)
 		return n, false, err
 	case object.TypeRegular:
+		// A replayed result does not say what its attempt reserved.
+		reserve := c.Reserve && !mut.Token.Retry && svc.mayReserve(ctx, c.Dir)
 		if c.Part != 0 {
 			if err := svc.checkPart(ctx, c.Dir, c.Part); err != nil {
 				return nil, false, err
 			}
-			c.Dir, claimed = c.Part, claimed && !c.Claim // only a batch claims all parts
+			c.Dir = c.Part
 		}
-		claimed = claimed && svc.Coord.KnownSplit(c.Dir) == nil
-		put := &namespace.DelegatedPut{ID: c.ID, Unbound: unbound, Claim: claimed && c.Claim, Reserve: claimed && c.Reserve}
+		put := &namespace.DelegatedPut{ID: c.ID, Unbound: unbound, Reserve: reserve && svc.Coord.KnownSplit(c.Dir) == nil}
 		n, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, c.Body, c.Write, put)
-		return n, (put.Claim || put.Reserve) && err == nil, err
+		return n, put.Reserve && err == nil, err
 	}
 	return nil, false, object.Errorf(object.KindInvalid, "only regular files and directories are created under a delegation")
 }
 
-// requireHolder returns the holder of ctx, and fails if there is none.
-func (svc *Service) requireHolder(ctx context.Context) (holder namespace.HolderID, _ error) {
-	// This node may be the last to learn of the floor.
-	if err := svc.Coord.Require(ctx, formats.Delegations); err != nil {
-		return holder, err
+// requireHolder fails unless ctx has a holder.
+func (svc *Service) requireHolder(ctx context.Context) error {
+	if svc.Coord.Holder(ctx).IsZero() {
+		return object.Errorf(object.KindInvalid, "the request names no holder of delegations")
 	}
-	if holder = svc.Coord.Holder(ctx); holder.IsZero() {
-		return holder, object.Errorf(object.KindInvalid, "the request names no holder of delegations")
-	}
-	return holder, nil
+	return nil
 }
 
-// mayQueue reports whether a holder may queue further calls in a directory.
-func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
-	readOnly, ok := svc.mayBatch(ctx, dir)
-	return ok && readOnly == 0
-}
-
-// mayBatch reports whether calls in a directory may share an entry: in a bucket with a quota, only
-// those of a holder that takes grants. Before protocol 14, a batch makes no versions and no events.
-// If the directory is split, the node knows afterwards.
-//
-// readOnly is the directory's bucket if that is read-only, or about to be. The demotion waits for
-// what its holders have queued, which would take too long one call at a time.
-func (svc *Service) mayBatch(ctx context.Context, dir object.InodeID) (readOnly object.InodeID, ok bool) {
+// mayReserve reports whether a holder gets inode IDs for a directory: in a bucket with a quota, only one that
+// takes grants. If the directory is split, the node knows afterwards.
+func (svc *Service) mayReserve(ctx context.Context, dir object.InodeID) bool {
 	d, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
-		return 0, false
+		return false
 	}
 	svc.Coord.LearnSplit(dir, d.Split)
-	bucket := d.Home()
-	if svc.Cluster.State().IsReadOnly(bucket) {
-		readOnly = bucket
-	}
-	return readOnly, svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.Uses(formats.Tenants) || !svc.keepsHistory(bucket))
+	return !svc.Cluster.State().IsReadOnly(d.Home()) && svc.Files.Quota.AllowsQueue(ctx, d.Home())
 }
 
-func (svc *Service) keepsHistory(bucket object.InodeID) bool {
-	return svc.Cluster.Versioning(bucket) != nil || svc.Cluster.Webhook(bucket) != nil
-}
-
-// mayClaimNew reports whether the directory that c creates may be born claimed. An older mount would
-// queue files there, and overwrite them later without saving a version.
-func (svc *Service) mayClaimNew(ctx context.Context, c *Creation) bool {
-	if c.SavesVersions {
-		return true
+// checkPart fails unless an inode is a part of a directory.
+func (svc *Service) checkPart(ctx context.Context, dir, part object.InodeID) error {
+	if split := svc.Coord.KnownSplit(dir); part == dir || split != nil && slices.Contains(split.Fragments, part) {
+		return nil
 	}
-	d, err := svc.Coord.GetAttr(ctx, c.Dir)
-	return err == nil && !svc.keepsHistory(d.Home())
+	n, err := svc.Coord.GetAttr(ctx, part)
+	if err == nil && n.Directory() != dir || object.IsKind(err, object.KindStale) {
+		return object.Errorf(object.KindStale, "inode %s is no fragment of directory %s", part, dir)
+	}
+	return err
 }
 
 // Unclaim ends claims of the holder of ctx, and leaves its delegations.
 func (svc *Service) Unclaim(ctx context.Context, claims []namespace.ClaimRef) error {
-	holder := svc.Coord.Holder(ctx)
-	if holder.IsZero() {
-		return object.Errorf(object.KindInvalid, "the request names no holder, or the cluster has no delegations")
+	if err := svc.requireHolder(ctx); err != nil {
+		return err
 	}
-	byPartition := map[object.PartitionID][]namespace.ClaimRef{}
+	holder, byPartition := svc.Coord.Holder(ctx), map[object.PartitionID][]namespace.ClaimRef{}
 	for _, ref := range claims {
 		if ref.Index == 0 {
 			return object.Errorf(object.KindInvalid, "the claim on directory %s lacks its index", ref.Dir)

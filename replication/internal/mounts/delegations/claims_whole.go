@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -51,10 +50,7 @@ type claimEntries map[object.PartitionID][]*claimEntry
 // Claim makes whole claims for the holder of ctx, and returns an item for each wanted one. It is safe to
 // repeat. It fails only if it has no claim to report.
 func (svc *Service) Claim(ctx context.Context, mut txn.Mutation, wanted []WantedClaim) ([]GrantedClaim, error) {
-	if err := svc.Coord.Require(ctx, formats.QueuedLog); err != nil {
-		return nil, err
-	}
-	if _, err := svc.requireHolder(ctx); err != nil {
+	if err := svc.requireHolder(ctx); err != nil {
 		return nil, err
 	}
 	granted, err := svc.readWanted(ctx, wanted)

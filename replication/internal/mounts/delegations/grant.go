@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -35,15 +34,14 @@ type Request struct {
 	Limit  int                `cbor:"6,keyasint"`
 	Scope  *Scope             `cbor:"7,keyasint,omitempty"` // set by DelegateWithin
 	// TakesParts says that the holder can use the parts of a split directory. Part is set in a node's
-	// request for one. Since formats.SplitDelegations.
+	// request for one.
 	TakesParts bool         `cbor:"8,keyasint,omitempty"`
 	Part       *PartRequest `cbor:"9,keyasint,omitempty"`
 	// TakesLinks says that the holder can use branches, and covered files with several links. Branch is set
-	// in a node's request for one. Since formats.QueuedLog.
+	// in a node's request for one.
 	TakesLinks bool           `cbor:"230,keyasint,omitempty"`
 	Branch     *BranchRequest `cbor:"231,keyasint,omitempty"`
-	// Ahead says that no program has asked for the page, so that it is not worth the end of a claim. Since
-	// formats.QueuedLog.
+	// Ahead says that no program has asked for the page, so that it is not worth the end of a claim.
 	Ahead bool `cbor:"232,keyasint,omitempty"`
 }
 
@@ -74,12 +72,10 @@ type Grant struct {
 	Lease Lease  `cbor:"3,keyasint"` // For is 0 while the holder has recalls to acknowledge
 	// Claim is the index of the holder's claim on the directory, or 0.
 	Claim uint64 `cbor:"4,keyasint,omitempty"`
-	// Conditional says that every node evaluates the conditions of queued calls.
+	// These are always true. Nodes of 0.5.0 pass them on to mounts, which queue nothing without them.
 	Conditional bool `cbor:"5,keyasint,omitempty"`
-	// Trees says that every node speaks formats.QueuedTrees.
-	Trees bool `cbor:"6,keyasint,omitempty"`
-	// Log says that the cluster uses formats.QueuedLog.
-	Log bool `cbor:"230,keyasint,omitempty"`
+	Trees       bool `cbor:"6,keyasint,omitempty"`
+	Log         bool `cbor:"230,keyasint,omitempty"`
 	// ClaimPause is for how long the holder should not claim the directory, which other clients keep reading.
 	ClaimPause time.Duration `cbor:"231,keyasint,omitempty"`
 }
@@ -138,7 +134,7 @@ func (svc *Service) recallAndGrant(ctx context.Context, req *Request) (page *Pag
 func (svc *Service) readAndGrant(ctx context.Context, req *Request, claims *txn.Claims, arrived time.Time) (*Page, error) {
 	id, state := req.partition(), svc.Cluster.State()
 	var w *window
-	if id != object.Control && svc.Cluster.Uses(formats.Delegations) {
+	if id != object.Control {
 		w = svc.table.openWindow(ctx, id, req.Dir)
 	}
 	if w != nil {
@@ -193,8 +189,7 @@ func (svc *Service) grant(req *Request, w *window, page *Page, state *control.St
 	if now := svc.Cluster.State(); g == nil || now != state && member.SettingsDigest(now) != member.SettingsDigest(state) {
 		return nil // HasOutdatedHolders may have missed the lease
 	}
-	g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.Uses(formats.QueuedConditions), svc.Cluster.Uses(formats.QueuedTrees)
-	g.Log = svc.Cluster.Uses(formats.QueuedLog)
+	g.Node, g.Conditional, g.Trees, g.Log = svc.Cluster.NodeID, true, true, true
 	return g
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -55,7 +54,7 @@ func (svc *Service) readParts(ctx context.Context, dir *object.Inode) (parts, em
 // grantSplit reads a page of a split directory, and asks the leaders of its parts to delegate them.
 func (svc *Service) grantSplit(ctx context.Context, req *Request, claims *txn.Claims, dir *object.Inode) (*Page, error) {
 	var parts, emptied []*object.Inode
-	if req.TakesParts && svc.Cluster.Uses(formats.SplitDelegations) {
+	if req.TakesParts {
 		parts, emptied, _ = svc.readParts(ctx, dir) // the page reports a failure, or repairs its cause
 	}
 	page := &Page{Dir: dir}

@@ -10,7 +10,6 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -92,13 +91,12 @@ func (svc *Service) HandleCalls() {
 // Delegate returns a page of a directory, with a grant if its leader delegates it.
 func (svc *Service) Delegate(ctx context.Context, req Request) (*Page, error) {
 	id := req.partition()
-	req.TakesLinks = req.TakesLinks && svc.Cluster.Uses(formats.QueuedLog)
 	req.Ahead = req.Ahead && req.TakesLinks
 	if _, err := svc.Coord.Partition(id); err != nil {
 		return nil, err
 	}
 	ctx = txn.WithHolder(ctx, req.Holder)
-	if leader, ok := svc.Coord.Access.Leader(id); ok && leader != svc.Cluster.NodeID && svc.Cluster.Uses(formats.Delegations) {
+	if leader, ok := svc.Coord.Access.Leader(id); ok && leader != svc.Cluster.NodeID {
 		if page, err := call[Page](ctx, svc, leader, member.MethodDelegate, &req, 0); err == nil && page.Dir != nil {
 			return page, nil
 		}

@@ -27,7 +27,7 @@ type FeedRequest struct {
 	Process object.IncarnationID `cbor:"1,keyasint"` // the process that Pos refers to
 	Pos     uint64               `cbor:"2,keyasint"` // where to resume in its ring
 	Parts   []FeedPart           `cbor:"3,keyasint"`
-	// Departures asks for events of KindLeft, which 0.3.0 would reject.
+	// Departures asks for events of KindLeft.
 	Departures bool `cbor:"4,keyasint,omitempty"`
 }
 

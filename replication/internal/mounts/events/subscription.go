@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -32,14 +31,11 @@ func (svc *Service) Subscribe(since map[object.PartitionID]uint64) *Subscription
 	return svc.subscribe(0, since)
 }
 
-// SubscribeBucket starts the stream of the bucket with a root directory, from the present. It is
-// complete only if HasBucketStreams. The caller must close it.
+// SubscribeBucket starts the stream of the bucket with a root directory, from the present. The
+// caller must close it.
 func (svc *Service) SubscribeBucket(root object.InodeID) *Subscription {
 	return svc.subscribe(root, nil)
 }
-
-// HasBucketStreams reports whether every node reports the inodes that leave a bucket.
-func (svc *Service) HasBucketStreams() bool { return svc.Cluster.Uses(formats.BucketStreams) }
 
 func (svc *Service) subscribe(bucket object.InodeID, since map[object.PartitionID]uint64) *Subscription {
 	local := map[object.PartitionID]uint64{} // the applied index of each local replica

@@ -6,7 +6,6 @@
 package locks
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -100,7 +99,7 @@ func (mgr *Manager) Lock(
 		return Answer{}, err
 	}
 	l.Session = t.Session
-	if err := cmp.Or(l.Check(), mgr.checkMarker(&l)); err != nil {
+	if err := l.Check(); err != nil {
 		return Answer{}, err
 	}
 	if err := mgr.requireLease(ctx, t.Session); err != nil {
@@ -161,9 +160,6 @@ func (mgr *Manager) Unlock(ctx context.Context, mut txn.Mutation, ino object.Ino
 		return err
 	}
 	l.Session = t.Session
-	if err := mgr.checkMarker(&l); err != nil {
-		return err
-	}
 	r, err := mgr.Coord.Propose(ctx, ino.Partition(), &namespace.Command{Token: t, Unlock: &namespace.Unlock{Inode: ino, Lock: l}})
 	if err != nil {
 		return err

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -126,15 +125,6 @@ func (mgr *Manager) serveRecall(_ context.Context, _ transport.Peer, request []b
 		return nil, object.Errorf(object.KindInvalid, "cannot decode a recall of cached locks: %w", err)
 	}
 	return cbor.Marshal(mgr.recalls.deliver(req))
-}
-
-// checkMarker refuses a marker while some node may not know how to apply it.
-func (mgr *Manager) checkMarker(l *object.Lock) error {
-	if l.Class == object.LockMarker && !mgr.Cluster.Uses(formats.Delegations) {
-		return object.Errorf(object.KindNotSupported,
-			"cached locks need protocol %d: upgrade every node", formats.Delegations.Protocol())
-	}
-	return nil
 }
 
 // markerOf returns the marker of l's owner among an inode's locks, or nil.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
@@ -78,8 +77,8 @@ type request struct {
 // Apply applies a prefix of the steps in order, for the holder of ctx. mut has the token of the first. An error
 // concerns that step, and is final if it is a refusal.
 func (svc *Service) Apply(ctx context.Context, mut txn.Mutation, l Log) (out Applied, _ error) {
-	if err := svc.Coord.Require(ctx, formats.QueuedLog); err != nil || len(l.Steps) == 0 {
-		return out, err
+	if len(l.Steps) == 0 {
+		return out, nil
 	}
 	ctx, unbound := svc.Coord.PinHolder(ctx)
 	if err := checkTokens(mut.Token, l.Steps); err != nil {

@@ -159,7 +159,7 @@ func (ed *Editor) MakeDir(
 	}
 	defer done()
 	op := namespace.MakeDir{
-		Birth: namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: &object.Spot{Dir: dir, Name: name}, ForRemoval: mut.ForRemoval},
+		Birth: namespace.Birth{Node: node, Hint: &object.Spot{Dir: dir, Name: name}, ForRemoval: mut.ForRemoval},
 		Name:  namespace.PutDentry{Dir: dir, Name: name, Type: object.TypeDirectory, Mount: mount, Admit: mut.Admit},
 	}
 	if dir != object.RootInode {

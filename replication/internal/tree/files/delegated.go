@@ -12,7 +12,7 @@ import (
 
 // CreateDelegated creates a regular file for the holder of a delegation, in one entry. The file is
 // the same as after Create and one Write of body with o.Attr. It returns KindExists if the name is
-// taken. It clears d.Claim and d.Reserve if it could not honor them.
+// taken. It clears d.Reserve if it could not honor that.
 func (svc *Service) CreateDelegated(
 	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
 	o types.WriteOptions, d *namespace.DelegatedPut,

@@ -203,7 +203,7 @@ func (p *Pipeline) unlinkAll(ctx context.Context, mut txn.Mutation, list []delet
 		l.Via = via
 		steps[i] = d.step.atLocation(&l)
 	}
-	a := attempt{Pipeline: p, Request: Request{Steps: steps, Queued: true}, bulk: true}
+	a := attempt{Pipeline: p, Request: Request{Steps: steps}, bulk: true}
 	r, err := a.commit(txn.ForHolder(txn.WithHolder(ctx, namespace.HolderID(types.RandomID()))), mut, steps)
 	for i, marker := range a.markers {
 		list[i].marker, list[i].hasMarker = marker, true

@@ -13,16 +13,10 @@ import (
 
 // This file addresses an attempt's steps to the directories or fragments that have their names.
 
-// ErrSplit refuses queued steps whose directory was split after they were queued. The first of them has
-// to be applied by itself.
-var ErrSplit = object.Errorf(object.KindUnavailable, "the directory was split: try again")
-
 func (a *attempt) locateAndCommit(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
 	switch s := a.Steps[0]; {
 	case a.Logged:
 		return a.commitRun(ctx, mut)
-	case a.Queued:
-		return a.commitQueued(ctx, mut)
 	case s.Change != nil:
 		return a.commitInPlace(ctx, mut, &s)
 	case s.Purge != nil:
@@ -45,27 +39,6 @@ func (a *attempt) locateAndCommit(ctx context.Context, mut txn.Mutation) (*names
 	}
 }
 
-func (a *attempt) commitQueued(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
-	first := &a.Steps[0]
-	inPart := first.Host != 0 || first.Claim != nil && first.Claim.Part
-	if !inPart && a.Coord.KnownSplit(first.Like) != nil || first.Rmdir != nil && a.Coord.KnownSplit(first.Rmdir.Inode) != nil {
-		return nil, ErrSplit
-	}
-	steps := make([]Step, len(a.Steps))
-	for i, s := range a.Steps {
-		if s.Host != 0 {
-			s = a.route(s)
-		} else {
-			s = s.at(s.spot())
-		}
-		if rc := s.upload(); rc != nil && s.Put != nil {
-			s.Put.Body = rc.Body
-		}
-		steps[i] = s
-	}
-	return a.commit(ctx, mut, steps)
-}
-
 // route returns a copy of a step by ID that names fragments.
 func (p *Pipeline) route(s Step) Step {
 	at := s.spot()
@@ -74,7 +47,7 @@ func (p *Pipeline) route(s Step) Step {
 		s.Named = &namespace.Named{Dir: p.Coord.FragmentOf(n.Dir, strings.TrimSuffix(n.Name, "/")), Name: n.Name, Inode: n.Inode}
 		if s.Move != nil {
 			s.Move.Dir = s.Named.Dir
-		} else if s.Fill == nil { // the node may have learned of a split in between
+		} else { // the node may have learned of a split in between
 			s.Named.Dir = s.spot().Dir
 		}
 	}
@@ -94,7 +67,7 @@ func (a *attempt) commitByID(ctx context.Context, mut txn.Mutation, s Step) (_ *
 	}
 	if s = a.route(s); s.Put != nil && s.Put.Delegated != nil && s.Put.Dir != at.Dir {
 		d := s.Put.Delegated // the caller sees that it has got neither
-		if d.Claim, d.Reserve = false, false; d.ID != 0 {
+		if d.Reserve = false; d.ID != 0 {
 			s.Put.Dir, s.reservedApart = at.Dir, true
 		}
 	}

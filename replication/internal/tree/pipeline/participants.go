@@ -35,14 +35,14 @@ func (p *participants) enlist(mut txn.Mutation) txn.Mutation {
 // mustBeUnlocked reports whether a participant has to refuse a file that has been locked since it was read,
 // and would take that lock to another key.
 func (a *attempt) mustBeUnlocked(s *stepPlan, n *namePlan) bool {
-	return !a.Queued && !s.local && n.file != nil && n.versioning != nil && n.versioning.Locks && (n.departure == renamed || n.departure == exchanged)
+	return !a.isSeries() && !s.local && n.file != nil && n.versioning != nil && n.versioning.Locks && (n.departure == renamed || n.departure == exchanged)
 }
 
 // rebirth returns the new birth time of the file that leaves a step's i-th name, unless a batch sets
 // that or it keeps its own.
 func (a *attempt) rebirth(s *stepPlan, i int) *namespace.Reborn {
 	file := s.names[i].file
-	if a.Queued && !s.apart.renames() || s.local || file == nil || s.Move == nil {
+	if a.isSeries() && !s.apart.renames() || s.local || file == nil || s.Move == nil {
 		return nil
 	}
 	if to := &s.names[1-i]; to.arrival == moved && to.birth != nil && (file.Btime <= to.birth.After || file.Null != to.birth.Null) {
@@ -61,7 +61,7 @@ func (p *participants) operations(ctx context.Context) (ops []txn.Operation, _ e
 	lastIDs := map[object.PartitionID]object.InodeID{}
 	for i := range p.plan.steps {
 		s, step := &p.plan.steps[i], 0
-		if p.Queued || s.local {
+		if p.isSeries() || s.local {
 			step = i + 1
 		}
 		for j := range s.names {

@@ -40,13 +40,12 @@ type Pipeline struct {
 	spread spread
 }
 
-// Request is one step, or the steps that a holder has queued in one partition. Of those, a prefix is applied.
+// Request is one step, or a run. Of that, a prefix is applied.
 type Request struct {
-	Steps  []Step
-	Queued bool
-	// Logged says that the queued steps are a run of a mount's log. See RunLogged.
+	Steps []Step
+	// Logged says that the steps are a run of a mount's log. See RunLogged.
 	Logged bool
-	// Reserve asks for inode IDs, if all queued steps are applied.
+	// Reserve asks for inode IDs, if all steps of a run are applied.
 	Reserve bool
 }
 
@@ -60,20 +59,15 @@ type Outcome struct {
 	Partial []uint64
 }
 
-// Run applies a request at most once for the token of mut. It finishes the uploads of its bodies
+// Run applies a request of one step at most once for the token of mut. It finishes the upload of its body
 // whatever the outcome.
 func (p *Pipeline) Run(ctx context.Context, mut txn.Mutation, req Request) (out Outcome, err error) {
-	spending, done, err := p.spendQueued(ctx, mut, &req)
-	if err == nil {
-		defer done()
-		err = p.store(ctx, mut, req)
-	}
-	if err != nil {
+	if err := p.store(ctx, mut, req); err != nil {
 		out.Result, err = p.Coord.Refuse(ctx, mut, err)
 		return out, err
 	}
-	out, err = p.runStored(ctx, spending, req)
-	p.finishUploads(req, out.Result, err)
+	out, err = p.runStored(ctx, mut, req)
+	p.Content.FinishUploads(uploadsOf(req.Steps), out.Result, err)
 	return out, err
 }
 
@@ -118,7 +112,7 @@ type attempt struct {
 	Request
 	began     time.Time // the first attempt of a Run
 	repeated  bool      // it is not that one
-	bulk      bool      // its steps are planned as if they were queued, but come from deleteInBulk
+	bulk      bool      // its steps are the unlinks of deleteInBulk
 	versioned bool      // it has read a key's versions
 	// These are for Outcome.
 	marker  string
@@ -127,10 +121,13 @@ type attempt struct {
 	markers []string
 }
 
+// isSeries reports whether a prefix of the steps is applied, each after the effects of those before it.
+func (a *attempt) isSeries() bool { return a.Logged || a.bulk }
+
 // commit resolves, plans and proposes steps that have their places and their content.
 func (a *attempt) commit(ctx context.Context, mut txn.Mutation, steps []Step) (*namespace.Result, error) {
 	var unencrypted []object.InodeID
-	if !a.Queued {
+	if !a.isSeries() {
 		spending, done, err := a.spend(ctx, mut, &steps[0])
 		if err != nil {
 			return nil, err

@@ -39,7 +39,7 @@ func (p *Pipeline) placeDir(ctx context.Context, mut txn.Mutation, at object.Spo
 
 func (p *Pipeline) mayStayBeside(ctx context.Context, mut txn.Mutation, parent object.InodeID) bool {
 	// A mount that queues calls creates directories beside their parents by itself, and asks in order to spread.
-	if !mut.ClaimFor.IsZero() || mut.Call != nil || !p.spread.hasSpace(parent.Partition(), p.Coord.DataPartitions()) {
+	if mut.Call != nil || !p.spread.hasSpace(parent.Partition(), p.Coord.DataPartitions()) {
 		return false
 	}
 	d, err := p.Coord.GetAttr(ctx, parent)

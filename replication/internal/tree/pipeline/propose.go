@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // This file turns a plan into one entry, or into a transaction if it spans partitions.
@@ -30,7 +31,7 @@ func (a *attempt) propose(ctx context.Context, mut txn.Mutation, pl *requestPlan
 		return a.proposeRevision(ctx, mut, pl, others)
 	case s.Vacant != nil && s.names[0].inEntry:
 		s.Vacant.Latest = a.latestOf(&s.names[0])
-	case !a.Queued && (!s.local || s.Put != nil && s.names[0].named == 0):
+	case !a.isSeries() && (!s.local || s.Put != nil && s.names[0].named == 0):
 		return a.proposeOperation(ctx, others.enlist(mut), s)
 	}
 	return a.proposeBatch(ctx, mut, pl, others)
@@ -78,8 +79,6 @@ func (p *Pipeline) proposePut(ctx context.Context, mut txn.Mutation, s *stepPlan
 	switch put := s.Put; {
 	case s.reservedApart:
 		return p.Dentries.PutReserved(ctx, mut, put)
-	case put.Node.IsDir(): // only a batch creates one with a reserved ID
-		return p.Coord.Commit(ctx, mut, put.Dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{s.Step.Step}}})
 	case put.Exclusive || s.conditional && n.named == 0:
 		put.Free = s.conditional
 		return p.Coord.Commit(ctx, mut.Via(s.via()), put.Dir.Partition(), &namespace.Command{Put: put})
@@ -109,17 +108,13 @@ func (p *Pipeline) proposeUnlink(ctx context.Context, mut txn.Mutation, s *stepP
 // proposeBatch commits the first steps of a plan.
 func (a *attempt) proposeBatch(ctx context.Context, mut txn.Mutation, pl *requestPlan, others *participants) (*namespace.Result, error) {
 	for via := pl.steps[0].via(); ; {
-		b := &namespace.Batch{Steps: make([]namespace.Step, len(pl.steps)), Reserve: pl.reserve, Single: !a.Queued || a.bulk}
+		b := &namespace.Batch{Steps: make([]namespace.Step, len(pl.steps)), Reserve: pl.reserve, Single: !a.Logged}
 		for i := range pl.steps {
 			b.Steps[i] = pl.logStep(&pl.steps[i])
 		}
-		names, err := a.changesApart(ctx, pl, b)
-		if err != nil {
-			return nil, err
-		}
-		if pl.steps = inProgramOrder(pl.steps[:len(b.Steps)]); len(pl.steps) < len(b.Steps) {
-			pl.reserve = false
-			continue
+		var names []txn.Operation
+		if a.Logged {
+			names = pl.participantsOfRun(b)
 		}
 		mut := others.enlist(mut)
 		if len(names) == 0 && mut.Participants == nil {
@@ -135,30 +130,11 @@ func (a *attempt) proposeBatch(ctx context.Context, mut txn.Mutation, pl *reques
 		case r.Length > 1: // a participant has refused that step, and an error belongs to the first
 			pl.steps, pl.reserve = pl.steps[:r.Length-1], false
 		case r.Elsewhere != 0:
-			return nil, ErrSplit
+			return nil, object.Errorf(object.KindUnavailable, "the directory was split: try again")
 		default:
 			return r, err
 		}
 	}
-}
-
-// changesApart takes what participants do out of the batch of a plan.
-func (a *attempt) changesApart(ctx context.Context, pl *requestPlan, b *namespace.Batch) ([]txn.Operation, error) {
-	if a.Logged {
-		return pl.participantsOfRun(b), nil
-	}
-	return a.changesInFragments(ctx, b)
-}
-
-// inProgramOrder returns the longest prefix that has every step which it overtakes, or all if there is none.
-func inProgramOrder(steps []stepPlan) []stepPlan {
-	end, owed := len(steps), 0
-	for i := range steps {
-		if owed = max(owed-1, steps[i].Overtakes, 0); owed == 0 {
-			end = i + 1
-		}
-	}
-	return steps[:end]
 }
 
 // logStep returns a step with the effects that its own entry applies.
@@ -219,7 +195,7 @@ func (pl *requestPlan) dropsInEntry(n *namePlan, k *versions.Noncurrent) bool {
 // versions that a client can delete.
 func (a *attempt) complete(ctx context.Context, mut txn.Mutation, pl *requestPlan, r *namespace.Result) {
 	applied := pl.steps
-	if a.Queued {
+	if a.isSeries() {
 		ctx, applied = txn.ForHolder(ctx), applied[:r.Length]
 	}
 	for i := range applied {

@@ -111,36 +111,3 @@ func (p *Pipeline) chargeMove(ctx context.Context, m *namespace.Move, ino object
 	}
 	return p.Quota.ChargeArrival(ctx, ino, g)
 }
-
-// spendQueued is spend for queued steps, whose mount has a grant for them. An entry spends one grant, so it
-// ends the request before the first create or fill that a second quota limits.
-func (p *Pipeline) spendQueued(ctx context.Context, mut txn.Mutation, req *Request) (_ txn.Mutation, done func(), _ error) {
-	if !req.Queued {
-		return mut, func() {}, nil
-	}
-	g, limiting := quota.Growth{Exempt: true, Accepted: true}, object.InodeID(0)
-	for i := range req.Steps {
-		s := &req.Steps[i]
-		if s.Put == nil && s.Fill == nil {
-			continue
-		}
-		q, limited, err := p.Quota.QuotaAt(ctx, s.Like)
-		if err != nil {
-			return mut, nil, err
-		}
-		if !limited {
-			continue
-		}
-		if limiting != 0 && q.Bucket != limiting {
-			req.Steps, req.Reserve = req.Steps[:i], false
-			break
-		}
-		if limiting, g.In, g.Exempt = q.Bucket, s.Like, false; s.Put != nil {
-			g.Inodes++
-		}
-		if s.Body != nil {
-			g.Bytes += s.Body.Size
-		}
-	}
-	return p.Quota.Spend(ctx, mut, g)
-}

@@ -122,7 +122,7 @@ func (r *resolver) planAll(ctx context.Context, mut txn.Mutation, steps []Step) 
 	}
 	r.dirs, r.versionDirs = r.locator(ctx, mut, steps), r.newVersionDirs()
 	defer r.closeViews()
-	if r.Queued {
+	if r.isSeries() {
 		r.files, r.histories = map[object.Spot]*object.Inode{}, map[object.Spot]history{}
 		r.born, r.changed = map[object.InodeID]bool{}, map[object.InodeID]bool{}
 	}
@@ -137,7 +137,7 @@ func (r *resolver) planAll(ctx context.Context, mut txn.Mutation, steps []Step) 
 		case err != nil: // an error belongs to the first step, so the mount has to send this one again
 			r.steps, r.reserve = r.steps[:i], false
 			return nil
-		case r.Queued && !r.Logged:
+		case r.bulk:
 			r.follow(&r.steps[i])
 		}
 	}
@@ -159,7 +159,7 @@ func (s *Step) ignoresVersions() bool {
 
 // isSeenElsewhere reports whether the entry of a single step cannot check the state of its file.
 func (r *resolver) isSeenElsewhere(s *Step) bool {
-	return !r.Queued && s.Seen != nil && s.Seen.Inode.Partition() != r.partition
+	return !r.isSeries() && s.Seen != nil && s.Seen.Inode.Partition() != r.partition
 }
 
 func (r *resolver) planStep(ctx context.Context, s *stepPlan) (err error) {
@@ -207,7 +207,7 @@ func (t *transition) losesFile() bool { return t.departure != stays && !t.wasDir
 
 // isLocal reports whether a conditional step can be a step of a batch.
 func (r *resolver) isLocal(s *stepPlan) bool {
-	if r.Queued {
+	if r.isSeries() {
 		return s.Host == 0 && s.apart == apart{}
 	}
 	if rn := s.Rename; rn != nil && (rn.Other != nil || rn.Whiteout != nil) {
@@ -222,7 +222,7 @@ func (r *resolver) isLocal(s *stepPlan) bool {
 // describeIncoming reads an existing file for its event. The change itself may not need that partition,
 // and does not fail for it.
 func (r *resolver) describeIncoming(ctx context.Context, n *namePlan) {
-	if r.Queued && !r.Logged || n.webhook == nil || n.arrival < moved || n.incoming.Change != 0 || n.incoming.IsDir() {
+	if n.webhook == nil || n.arrival < moved || n.incoming.Change != 0 || n.incoming.IsDir() {
 		return
 	}
 	if r.Logged {
@@ -240,36 +240,16 @@ func (r *resolver) describeIncoming(ctx context.Context, n *namePlan) {
 	r.Background.LogFailure("reading the object size for a webhook event", types.IgnoreStale(err))
 }
 
-// follow records the effects of a queued step.
+// follow records the effects of an unlink on the later ones of its bulk.
 func (r *resolver) follow(s *stepPlan) {
-	if s.Fill != nil {
-		r.changed[s.Fill.Inode] = true
+	n := &s.names[0]
+	if n.versioning == nil {
+		return
 	}
-	for i := range s.names {
-		n := &s.names[i]
-		if n.arrival == created && n.incoming.IsDir() {
-			r.dirs.AddDir(s.Put.Delegated.ID, n.location)
-			r.born[s.Put.Delegated.ID] = true
-			continue
-		}
-		if n.versioning == nil || n.wasDir {
-			continue
-		}
-		if n.saved != "" {
-			r.changed[n.named] = true
-		}
-		var file *object.Inode
-		switch n.arrival {
-		case created:
-			file = &object.Inode{ID: s.Put.Delegated.ID, Type: n.incoming.Type, Nlink: 1}
-			n.imprint(file)
-		case moved:
-			file = n.arrived(n.incoming)
-		}
-		if r.files[n.at], r.histories[n.at] = file, n.history.after(&n.effects); file != nil {
-			r.changed[file.ID] = true
-		}
+	if n.saved != "" {
+		r.changed[n.named] = true
 	}
+	r.files[n.at], r.histories[n.at] = nil, n.history.after(&n.effects)
 }
 
 // after returns the history of a key once some effects are applied. New versions have no inode yet.

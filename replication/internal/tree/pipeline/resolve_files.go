@@ -21,8 +21,8 @@ func (r *resolver) readFiles(ctx context.Context, s *stepPlan) (err error) {
 		case !n.losesFile():
 		case r.Logged:
 			n.file, n.named, err = r.fileAtInRun(ctx, n.at)
-		case r.Queued:
-			n.file, n.named, err = r.queuedFileAt(ctx, n.at, s.Host != 0)
+		case r.bulk:
+			n.file, n.named, err = r.fileAtInBulk(ctx, n.at)
 		default:
 			n.file, n.named, err = r.Paths.FileAt(ctx, &paths.Location{Via: s.via(), Dir: n.at.Dir, Name: n.at.Name})
 		}
@@ -110,25 +110,11 @@ func (r *resolver) refuseUnlink(ctx context.Context, un *namespace.Unlink) error
 	return object.Errorf(object.KindNotFound, "no such name")
 }
 
-// queuedFileAt is paths.Resolver.FileAt after the steps so far. Only in a split directory does a
-// delegation cover a file of another partition.
-func (r *resolver) queuedFileAt(ctx context.Context, at object.Spot, split bool) (file *object.Inode, named object.InodeID, err error) {
-	file, known := r.files[at]
-	if !known && !r.born[at.Dir] {
-		if file, named, err = r.storedFileAt(ctx, at, split); err != nil {
-			return nil, 0, err
-		}
+// fileAtInBulk is paths.Resolver.FileAt after the unlinks so far.
+func (r *resolver) fileAtInBulk(ctx context.Context, at object.Spot) (*object.Inode, object.InodeID, error) {
+	if _, removed := r.files[at]; removed {
+		return nil, 0, nil
 	}
-	if file == nil {
-		return nil, named, nil
-	}
-	if r.changed[file.ID] {
-		file.Modified = r.now
-	}
-	return file, file.ID, nil
-}
-
-func (r *resolver) storedFileAt(ctx context.Context, at object.Spot, split bool) (*object.Inode, object.InodeID, error) {
 	v, err := r.view(ctx, at.Dir.Partition())
 	if err != nil {
 		return nil, 0, err
@@ -139,15 +125,18 @@ func (r *resolver) storedFileAt(ctx context.Context, at object.Spot, split bool)
 		return nil, 0, txn.Again(err)
 	case err != nil || e == nil:
 		return nil, 0, err
-	case e.Inode.Partition() != r.partition && !split:
+	case e.Inode.Partition() != r.partition:
 		return nil, 0, object.Errorf(object.KindConflict, "another client has replaced %q", at.Name)
 	}
-	if v, err = r.view(ctx, e.Inode.Partition()); err != nil {
+	if v, err = r.view(ctx, r.partition); err != nil {
 		return nil, 0, err
 	}
 	file, err := v.Inode(e.Inode)
 	if err != nil {
 		return nil, e.Inode, types.IgnoreStale(err)
 	}
-	return new(*file), e.Inode, nil
+	if file = new(*file); r.changed[file.ID] {
+		file.Modified = r.now
+	}
+	return file, e.Inode, nil
 }

@@ -81,7 +81,7 @@ func (p *Pipeline) RunLogged(ctx context.Context, mut txn.Mutation, steps []Step
 		return nil, err
 	}
 	defer done()
-	out, err := p.runStored(ctx, mut, Request{Steps: steps, Queued: true, Logged: true, Reserve: reserve})
+	out, err := p.runStored(ctx, mut, Request{Steps: steps, Logged: true, Reserve: reserve})
 	switch {
 	case err == nil && !out.Recalled:
 		p.Content.FinishUploads(takeUploads(steps[:out.Length]), out.Result, nil)

@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -31,13 +30,10 @@ type Step struct {
 	Key *txn.ObjectKey
 	// Location is that place if the caller has resolved it. For a Move it is the destination.
 	Location *paths.Location
-	// Like, of a queued step, is its directory or, if an earlier step creates that, an ancestor that exists. In a
-	// run it is any inode that exists, and has the partition, the bucket, the scheme and the cipher of the step.
+	// Like, in a run, is any inode that exists, and has the partition, the bucket, the scheme and the cipher of the step.
 	Like object.InodeID
 	// Type, in a run, is that of the inode that gets or loses a name.
 	Type object.FileType
-	// Overtakes, of a queued step, counts the next steps that a program made before a part of this one.
-	Overtakes int
 
 	Body *Body
 	// Marks makes an Unlink store a delete marker as S3 does, also under suspension or for a missing key.
@@ -141,7 +137,7 @@ func (s *Step) splice() *namespace.Splice {
 	if s.Change != nil {
 		return s.Change.Splice
 	}
-	return cmp.Or(s.Fill, s.Write)
+	return s.Write
 }
 
 // via returns the resolution of the step's keys. It is zero for a step by ID.

@@ -209,13 +209,3 @@ func uploadsOf(steps []Step) (uploads []*content.Received) {
 	}
 	return uploads
 }
-
-// finishUploads ends the uploads of a request that has had an outcome.
-func (p *Pipeline) finishUploads(req Request, r *namespace.Result, err error) {
-	proposed := req.Steps
-	if req.Queued && err == nil && !r.Recalled {
-		proposed = proposed[:r.Length]
-	}
-	p.Content.FinishUploads(uploadsOf(proposed), r, err)
-	p.Content.Discard(uploadsOf(req.Steps[len(proposed):])...)
-}

@@ -13,19 +13,15 @@ import (
 // in the entry which makes the new name. Other renames set it afterwards, or never if their node crashes,
 // and a rule for the new key would find the file old. So they first bring the ctime up to the present
 // day, which is all that rules tell apart. If the rename then fails, the file merely lives longer.
-//
-// A queued rename is conditional on the ctime, so its retry would take that stamp for another client's
-// change. It records a move instead, as a directory does, from which rules count as well. That also
-// advances Last-Modified, which is why a rename that may simply be refused does not do it.
 
 // resetAge prepares a file for such a rename. A directory always records its move beforehand.
-func (svc *Service) resetAge(ctx context.Context, rn *Request, e *namespace.Entry) error {
+func (svc *Service) resetAge(ctx context.Context, e *namespace.Entry) error {
 	if e.Type == object.TypeDirectory {
 		return nil
 	}
 	file, err := svc.Coord.GetAttr(ctx, e.Inode)
 	if err == nil && file.Ctime < svc.Cluster.Now().Truncate(24*time.Hour).UnixNano() {
-		_, err = svc.Coord.Apply(ctx, e.Inode.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: e.Inode, Moving: rn.queued}})
+		_, err = svc.Coord.Apply(ctx, e.Inode.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: e.Inode}})
 	}
 	if err != nil && types.IsIndeterminate(err) {
 		return object.Errorf(object.KindUnavailable, "nothing was renamed, because the file's partition did not respond: try again: %w", err)

@@ -32,7 +32,7 @@ func (svc *Service) exchange(ctx context.Context, mut txn.Mutation, rn Request, 
 		return nil, err
 	}
 	for _, moving := range []*namespace.Entry{e, other} {
-		if err := svc.resetAge(ctx, &rn, moving); err != nil {
+		if err := svc.resetAge(ctx, moving); err != nil {
 			return nil, err
 		}
 	}

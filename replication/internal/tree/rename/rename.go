@@ -49,7 +49,6 @@ type Request struct {
 	Name, NewName string
 	flags         types.RenameFlags
 	Mount         bool
-	queued        bool           // see resetAge
 	logged        object.InodeID // the file that a step of a mount's log renames, or 0
 	Via           txn.Resolution
 	Ancestors     *namespace.Cascade // the ancestors of Dir
@@ -88,12 +87,6 @@ func (svc *Service) Rename(
 		return object.Errorf(object.KindInvalid, "an exchange cannot leave a whiteout")
 	}
 	return svc.renameOnce(ctx, mut, Request{Dir: dir, Name: name, NewDir: newDir, NewName: newName, flags: f, Mount: true})
-}
-
-// RenameQueued is Rename for a call of a batch, whose new name is valid and must be unused.
-func (svc *Service) RenameQueued(ctx context.Context, mut txn.Mutation, dir object.InodeID, name, newName string) error {
-	return svc.renameOnce(ctx, mut, Request{Dir: dir, Name: name, NewDir: dir, NewName: newName,
-		flags: types.RenameFlags{NoReplace: true}, Mount: true, queued: true})
 }
 
 // RenameLogged is Rename for a step of a mount's log, whose names are valid. The old one must lead to its file,
@@ -230,7 +223,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut txn.Mutation, rn Request, 
 		return svc.exchange(ctx, mut, rn, e)
 	}
 	if rn.isApartFrom(e) {
-		if err := svc.resetAge(ctx, &rn, e); err != nil {
+		if err := svc.resetAge(ctx, e); err != nil {
 			return nil, err
 		}
 	}
@@ -296,7 +289,7 @@ func (svc *Service) moveName(
 		return nil, txn.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
 	if !rn.isApartFrom(e) { // or MoveFile has done it
-		if err := svc.resetAge(ctx, &rn, e); err != nil {
+		if err := svc.resetAge(ctx, e); err != nil {
 			return nil, err
 		}
 	}

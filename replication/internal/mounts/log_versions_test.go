@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -20,10 +21,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func TestBatchKeepsVersionsInItsOwnEntry(t *testing.T) {
+func TestLogKeepsVersionsInItsOwnEntry(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := VersionedNode(t)
-		UseVersionedBatches(t, n)
+		UseVersionedLogs(t, n)
 		WantVersions(t, n, "a/b/f!", "a/b/f 1", "a/g 4", "a/g!", "a/g 3", "a/g!", "a/g 2",
 			"far/g!", "far/g 9", "far/g!", "far/g 8", "far/g!", "far/g 6", "far/sub/f!", "far/sub/f 7", "far/sub/f!", "far/sub/f 5")
 		WantSound(t, n)
@@ -34,9 +35,10 @@ func TestSingleCallKeepsItsVersionInOneEntry(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := VersionedNode(t), t.Context()
 		root := BoxRoot(t, n)
-		q := NewQueue(t, n, root)
+		q := NewLogIn(t, n, root)
 		q.Send(q.Mkdir("a"), q.File("a/new", "2"), q.File("a/f", "1"))
 		dir := q.IDs["a"]
+		StatKey(t, n, "a/f") // which ends the claims
 		if got := EntriesOf(n, func() {
 			Must(t, errors.Join(n.Rename(ctx, dir, "new", dir, "f", replication.RenameFlags{}), n.Unlink(ctx, dir, "f")))
 		}); got != 2 {
@@ -55,35 +57,14 @@ func TestSingleCallKeepsItsVersionInOneEntry(t *testing.T) {
 	})
 }
 
-func TestBatchThatReservesIDsMakesItsMirrorsFirst(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := VersionedNode(t)
-		root := BoxRoot(t, n)
-		q := NewQueue(t, n, root)
-		q.Send(q.Mkdir("a"), q.File("a/f", "1"))
-		seen, err := n.GetAttr(t.Context(), root)
-		Must(t, err)
-		// The hidden directory must not count as a change of the root.
-		applied, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Reserve: true, Calls: []replication.DelegatedCall{q.Unlink("a/f"),
-			{Op: replication.DelegatedSetAttr, Dir: root, Attr: replication.SetAttr{Mtime: new(int64(7))}, SeenChange: seen.Change, SeenCtime: seen.Ctime + 1}}})
-		if Must(t, err); applied.Index == 0 {
-			t.Fatalf("only %d calls were applied", applied.Calls)
-		}
-		q.Next = object.NewInodeID(root.Partition(), applied.Index, 1)
-		q.Send(q.File("a/g", "2"), q.File("a/h", "3"))
-		WantVersions(t, n, "a/f!", "a/f 1", "a/g 2", "a/h 3")
-		WantSound(t, n)
-	})
-}
-
 func TestQueuedUnlinkInAVersionedBucketIsConditional(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := VersionedNode(t)
-		q := NewQueue(t, n, BoxRoot(t, n))
+		q := NewLogIn(t, n, BoxRoot(t, n))
 		q.Send(q.File("replaced", "1"), q.File("written", "2"), q.File("raced", "3"))
-		calls := []replication.DelegatedCall{q.Unlink("replaced"), q.Unlink("written"), q.Unlink("raced")}
+		calls := steps{q.Unlink("replaced"), q.Unlink("written"), q.Unlink("raced")}
 		MustPut(t, n, "replaced", []byte("4"))
-		WriteAt(t, n, q.IDs["written"], 0, []byte("5"))
+		WriteAt(t, n, calls[1].Inode, 0, []byte("5"))
 		for i, c := range calls {
 			if i == 2 { // between the plan and its entry
 				race := func(object.PartitionID) error {
@@ -93,7 +74,7 @@ func TestQueuedUnlinkInAVersionedBucketIsConditional(t *testing.T) {
 				}
 				n.Parts.Coord.Hooks.BeforePropose.Store(&race)
 			}
-			_, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{c}})
+			_, err := q.Try(false, c)
 			assert.Kind(t, err, object.KindConflict)
 		}
 		WantVersions(t, n, "raced 6", "replaced 4", "replaced 1", "written 5")
@@ -104,7 +85,7 @@ func TestMountCreatesTheLatestVersionWhateverTheClocks(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := VersionedNode(t), t.Context()
 		root := BoxRoot(t, n)
-		q := NewQueue(t, n, root)
+		q := NewLogIn(t, n, root)
 		for _, key := range []string{"plain", "queued", "renamed"} {
 			id := MustPut(t, n, key, []byte("early")).Inode.ID
 			_, err := n.Parts.Coord.Apply(ctx, id.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: id, Born: time.Now().Add(time.Hour).UnixNano()}})
@@ -119,10 +100,10 @@ func TestMountCreatesTheLatestVersionWhateverTheClocks(t *testing.T) {
 	})
 }
 
-func TestBatchFollowsSuspendedVersioning(t *testing.T) {
+func TestLogFollowsSuspendedVersioning(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
-		q := NewQueue(t, n, BoxRoot(t, n))
+		q := NewLogIn(t, n, BoxRoot(t, n))
 		q.Send(q.File("null", "before"))
 		Must(t, n.SetVersioning(ctx, "box", true))
 		q.Send(q.Unlink("null"), q.File("numbered", "enabled"))
@@ -140,9 +121,9 @@ func TestQueuedUnlinkKeepsALockedObject(t *testing.T) {
 		n, ctx := VersionedNode(t), t.Context()
 		root := BoxRoot(t, n)
 		Must(t, n.Parts.Buckets.SetLocks(ctx, txn.Mutation{}, "box", types.Retention{Mode: object.Compliance, Days: 1}))
-		q, locked := NewQueue(t, n, root), MustPut(t, n, "locked", []byte("kept")).Inode
-		q.IDs["locked"] = locked.ID
-		q.WantCost(1, 1, q.Unlink("locked"), q.File("new", "1"))
+		locked := MustPut(t, n, "locked", []byte("kept")).Inode
+		q := NewLogIn(t, n, root, "locked")
+		q.WantEntries(1, q.Unlink("locked"), q.File("new", "1"))
 		WriteAt(t, n, q.IDs["new"], 1, []byte("2")) // the file may still be open
 		_, err := n.DeleteVersion(ctx, "box", "locked", n.Parts.Versions.VersionID(root, locked))
 		assert.Kind(t, err, object.KindPermission)
@@ -150,21 +131,20 @@ func TestQueuedUnlinkKeepsALockedObject(t *testing.T) {
 	})
 }
 
-func TestBatchReportsEachFileOnce(t *testing.T) {
+func TestLogReportsEachFileOnce(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, _ := NewNode(t)
 		r := NewReceiver(t)
 		r.Tell(t, n, "box", nil)
-		q := NewQueue(t, n, BoxRoot(t, n))
-		q.WantCost(1, 1, q.Mkdir("a"), q.File("a/f", "1"), q.File("a/.g", "22"), q.Rename("a/.g", "a/g"), q.File("a/.h", ""))
-		WriteAt(t, n, q.IDs["a/.h"], 0, []byte("333"))
-		q.WantCost(1, 1, q.Rename("a/.h", "a/h"))
+		q := NewLogIn(t, n, BoxRoot(t, n))
+		q.WantEntries(1, q.Mkdir("a"), q.File("a/f", "1"), q.File("a/.g", "22"), q.Rename("a/.g", "a/g"), q.File("a/.h", ""))
+		q.WantEntries(1, q.Write("a/.h", 0, "333"), q.Rename("a/.h", "a/h"))
 		r.Wait(t, "ObjectCreated:Put a/ 0", "ObjectCreated:Put a/f 1", "ObjectCreated:Put a/g 2", "ObjectCreated:Put a/h 3")
 
 		// The refused call and those after it have no events.
-		applied, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{q.Rename("a/f", "a/e"), q.Unlink("a/g"), q.Mkdir("a"), q.Unlink("a/h")}})
-		if Must(t, err); applied.Calls != 2 {
-			t.Fatalf("%d calls were applied", applied.Calls)
+		applied, err := q.Try(false, q.Rename("a/f", "a/e"), q.Unlink("a/g"), q.File("a/h", ""), q.Unlink("a/h"))
+		if Must(t, err); applied.Steps != 2 {
+			t.Fatalf("%d calls were applied", applied.Steps)
 		}
 		WriteAt(t, n, q.IDs["a/e"], 1, []byte("234"))
 		r.Wait(t, "ObjectCreated:Copy a/e 1", "ObjectRemoved:Delete a/f", "ObjectRemoved:Delete a/g", "ObjectCreated:Put a/e 4")
@@ -176,7 +156,7 @@ func TestRenameThatWasNotQueuedIsReported(t *testing.T) {
 		n := VersionedNode(t)
 		r, root := NewReceiver(t), BoxRoot(t, n)
 		r.Tell(t, n, "box", nil)
-		q := NewQueue(t, n, root)
+		q := NewLogIn(t, n, root)
 		q.Send(q.File("new", "1"))
 		Must(t, n.Rename(t.Context(), root, "new", root, "renamed", replication.RenameFlags{}))
 		r.Wait(t, "ObjectCreated:Copy renamed 1")
@@ -186,27 +166,28 @@ func TestRenameThatWasNotQueuedIsReported(t *testing.T) {
 	})
 }
 
-func TestRefusedBatchLeavesNoVersionLinks(t *testing.T) {
+func TestRefusedLogLeavesNoVersionLinks(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := VersionedNode(t)
 		root := BoxRoot(t, n)
 		first := DirApartFrom(t, n, "far", root)
-		q := NewQueue(t, n, first)
+		q := NewLogIn(t, n, first)
 		q.Send(q.File("old", "1"))
 		q.Send(q.Unlink("old"))
 		Must(t, n.Rmdir(q.Own(), root, "far"))
-		q = NewQueue(t, n, DirApartFrom(t, n, "far", first)) // its mirror is in the other partition
+		q = NewLogIn(t, n, DirApartFrom(t, n, "far", first)) // its mirror is in the other partition
 		q.Send(q.File("kept", "2"), q.File("taken", "3"))
-		_, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{q.File("taken", "4"), q.Unlink("kept")}})
-		if kept, statErr := n.GetAttr(t.Context(), q.IDs["kept"]); err == nil || statErr != nil || kept.Nlink != 1 {
+		id := q.IDs["kept"]
+		_, err := q.Try(false, q.File("taken", "4"), q.Unlink("kept"))
+		if kept, statErr := n.GetAttr(t.Context(), id); err == nil || statErr != nil || kept.Nlink != 1 {
 			t.Errorf("after the refusal %v, the file is %+v: %v", err, kept, statErr)
 		}
 	})
 }
 
 // The coordinator crashes before each of its entries in turn, while another client replaces one of
-// the files. The mount sends the batch again through another node.
-func TestVersionedBatchSurvivesItsCoordinator(t *testing.T) {
+// the files. The mount sends the log again through another node.
+func TestVersionedLogSurvivesItsCoordinator(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := ThreeNodes(t), t.Context()
 		_, err := nodes[0].CreateBucket(ctx, "box", "me")
@@ -217,12 +198,12 @@ func TestVersionedBatchSurvivesItsCoordinator(t *testing.T) {
 		for round, crashed := 0, true; crashed; round++ {
 			name := fmt.Sprint("dir", round)
 			mirrored := DirApartFrom(t, nodes[0], name)
-			q := NewQueue(t, nodes[0], mirrored)
+			q := NewLogIn(t, nodes[0], mirrored)
 			q.Send(q.File("calm", "1"), q.Unlink("calm"))
 			Must(t, nodes[0].Rmdir(q.Own(), root, name))
-			q = NewQueue(t, nodes[0], DirApartFrom(t, nodes[0], name, mirrored))
+			q = NewLogIn(t, nodes[0], DirApartFrom(t, nodes[0], name, mirrored))
 			q.Send(q.Mkdir("sub"), q.File("sub/f", "2"), q.File("calm", "3"), q.File("wanted", "4"))
-			calls := []replication.DelegatedCall{q.Unlink("sub/f"), q.Unlink("calm"), q.Unlink("wanted")}
+			calls := steps{q.Unlink("sub/f"), q.Unlink("calm"), q.Unlink("wanted")}
 
 			var entries atomic.Int64
 			crash := func(object.PartitionID) error {
@@ -239,16 +220,16 @@ func TestVersionedBatchSurvivesItsCoordinator(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			first := q.Own()
-			applied, err := nodes[0].ApplyBatch(first, replication.DelegatedBatch{Calls: calls})
-			if crashed = err != nil; crashed {
-				retry := replication.WithToken(first, replication.Token{Session: q.Session, Seq: q.Seq, Retry: true})
-				applied, err = nodes[1].ApplyBatch(retry, replication.DelegatedBatch{Calls: calls})
+			applied, err := q.Try(false, calls...)
+			if crashed = err != nil || int(entries.Load()) > round; crashed {
+				applied, err = nodes[1].ApplyLog(q.Context(calls[0], true), replication.QueuedLog{Steps: calls})
 			}
 			other.Wait()
 			nodes[0].Parts.Coord.Hooks.BeforePropose.Store(nil)
 			Must(t, err)
-			if q.Send(calls[min(applied.Calls, 2):2]...); applied.Calls == 3 { // the other client refuses only the last call
+			if applied.Steps < 2 { // the other client refuses only the last step
+				t.Fatalf("%d steps were applied", applied.Steps)
+			} else if applied.Steps == 3 {
 				want = append(want, name+"/wanted!")
 			}
 			for _, v := range []string{"calm!", "calm 3", "calm!", "calm 1", "sub/f!", "sub/f 2", "wanted 5", "wanted 4"} {
@@ -269,7 +250,7 @@ func TestVersionsFollowARenamedDirectory(t *testing.T) {
 		nodes, ctx := TwoNodes(t, nil), t.Context()
 		Must(t, nodes[0].SetVersioning(ctx, "box", true))
 		root := BoxRoot(t, nodes[0])
-		q := NewQueue(t, nodes[0], root)
+		q := NewLogIn(t, nodes[0], root)
 		q.Send(q.Mkdir("a"), q.Mkdir("a/b"), q.File("a/b/f", "1"), q.File("a/b/g", "2"))
 		q.Send(q.Unlink("a/b/f"))
 		Must(t, nodes[1].Rename(ctx, root, "a", root, "c", replication.RenameFlags{}))
@@ -282,7 +263,7 @@ func TestVersionsFollowARenamedDirectory(t *testing.T) {
 func TestVersioningBeginsAfterItsRecall(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
 		q.Acquire(q.IDs["."])
 
 		enabled := make(chan error, 1)
@@ -295,6 +276,42 @@ func TestVersioningBeginsAfterItsRecall(t *testing.T) {
 		Must(t, <-enabled)
 		if _, err := n.StatVersion(ctx, "box", "meanwhile", "null"); err != nil {
 			t.Errorf("the object has lost its version: %v", err)
+		}
+	})
+}
+
+func TestQueuedRenameIsRetriedAfterItHasResetTheAge(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var ahead atomic.Int64
+		cfg := NewConfig(t)
+		cfg.Env.WallClock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		n, _ := NodeWith(t, cfg)
+		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
+		q.Send(q.File("f", "text"))
+		rename := q.Rename("f", "g")
+		SplitApart(t, n, q.IDs["."])
+		ahead.Store(int64(48 * time.Hour))
+		start := cfg.Env.WallClock()
+		Must(t, n.ConfirmClock(start))
+
+		var interrupts atomic.Bool
+		WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+			if c.SetAttr != nil && c.SetAttr.Renamed {
+				return nil, object.Errorf(object.KindTimeout, "the entry was lost")
+			}
+			r, err := propose()
+			if c.SetAttr != nil && interrupts.Load() {
+				return nil, object.Errorf(object.KindTimeout, "the response was lost")
+			}
+			return r, err
+		})
+		interrupts.Store(true)
+		_, err := q.Try(false, rename)
+		assert.Kind(t, err, object.KindUnavailable)
+		interrupts.Store(false)
+		Must(t, second(q.Try(true, rename)))
+		if since := lifecycle.ContentSince(StatKey(t, n, "dir/g")); since.Before(start) {
+			t.Errorf("the file's age counts from %v before it got its key", start.Sub(since))
 		}
 	})
 }

@@ -17,36 +17,22 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// One transaction cannot free a name and take it again.
-func TestCutOfABatchKeepsTheOrderOfTheProgram(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n, _ := NewNode(t)
-		dir := SplitWithFiles(t, n, "dir", []object.PartitionID{1, 2})
-		q := NewSplitQueue(t, n, dir.ID, dir.ID, "after")
-		calls := []replication.DelegatedCall{q.Unlink("after"), q.File("done", "written last"), q.File("after", "data")}
-		calls[1].Overtakes = 1
-		for _, want := range []int{1, 2} {
-			applied, err := q.Apply(false, calls...)
-			if err != nil || applied.Calls != want {
-				t.Fatalf("%d of %d calls are applied, want %d: %v", applied.Calls, len(calls), want, err)
-			}
-			calls = calls[want:]
-		}
-		WantKeys(t, n, "dir/ dir/after dir/before dir/done")
-	})
+// splitLog returns the log of a holder that creates the files of a split directory in one of its parts.
+func splitLog(t *testing.T, n *Node, dir, part object.InodeID, names ...string) *Log {
+	l := NewLogIn(t, n, dir, names...)
+	l.Parts[dir] = part
+	return l
 }
 
-func TestBatchInASplitDirectoryKeepsVersionsAndEvents(t *testing.T) {
+func TestLogInASplitDirectoryKeepsVersionsAndEvents(t *testing.T) {
 	for host := range 2 {
 		SimulateCase(t, host, func(t *testing.T) {
 			n, r := VersionedNode(t), NewReceiver(t)
 			dir := SplitWithFiles(t, n, "dir", []object.PartitionID{1, 2, 3})
 			Must(t, n.Parts.Splitter.Split(t.Context(), dir.Split.Fragments[0], []object.PartitionID{1, 2}))
 			r.Tell(t, n, "box", nil)
-			q := NewSplitQueue(t, n, dir.ID, []object.InodeID{dir.ID, dir.Split.Fragments[1]}[host], "before", "after")
-			if requests := q.SendEveryCall(); requests != 2 {
-				t.Errorf("the calls took %d requests", requests)
-			}
+			q := splitLog(t, n, dir.ID, []object.InodeID{dir.ID, dir.Split.Fragments[1]}[host], "before", "after")
+			q.ChangeEveryWay()
 			if got, want := namesIn(t, n, dir.ID, 10, func() {}), []string{"moved", "new", "sub/", "unfilled"}; !slices.Equal(got, want) {
 				t.Errorf("the directory has %q, want %q", got, want)
 			}
@@ -78,9 +64,9 @@ func TestQueuedRenameInASplitDirectory(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
 		dir := SplitWithFiles(t, n, "dir", []object.PartitionID{1, 2, 3})
-		q := NewSplitQueue(t, n, dir.ID, dir.ID, "before", "after")
+		q := splitLog(t, n, dir.ID, dir.ID, "before", "after")
 		file := q.IDs["before"]
-		q.Send(q.InPart(q.Mkdir("sub"), q.Rename("before", "renamed"))...)
+		q.Send(q.Mkdir("sub"), q.Rename("before", "renamed"))
 		Must(t, n.Parts.Coord.InView(ctx, file.Partition(), func(v *namespace.View) error {
 			found, err := v.HintedInode(file)
 			if err == nil && found.Hints[0].Name != "renamed" {
@@ -90,8 +76,8 @@ func TestQueuedRenameInASplitDirectory(t *testing.T) {
 		}))
 
 		q.File("refused", "") // its create is never applied
-		if applied, err := q.Apply(false, q.File("sub/file", ""), q.Rename("refused", "other")); err != nil || applied.Calls != 1 {
-			t.Errorf("a batch that ends with the rename of a missing file: %+v, %v", applied, err)
+		if applied, err := q.Try(false, q.File("sub/file", ""), q.Rename("refused", "other")); err != nil || applied.Steps != 1 {
+			t.Errorf("a log that ends with the rename of a missing file: %+v, %v", applied, err)
 		}
 		CheckWholeAtRest(t, n)
 	})
@@ -102,23 +88,23 @@ func TestRefusalInASplitDirectoryLeavesAPrefix(t *testing.T) {
 		SimulateCase(t, refuser, func(t *testing.T) {
 			n, _ := NewNode(t)
 			dir := SplitWithFiles(t, n, "dir", []object.PartitionID{1, 2, 3})
-			q := NewSplitQueue(t, n, dir.ID, dir.ID, "before", "after")
-			calls := []replication.DelegatedCall{q.File("a", ""), q.File("b", ""), q.File("refused", ""), q.File("c", ""), q.Unlink("before")}
-			kind := object.KindExists
+			q := splitLog(t, n, dir.ID, dir.ID, "before", "after")
+			calls := []replication.QueuedStep{q.File("a", ""), q.File("b", ""), q.File("refused", ""), q.File("c", ""), q.Unlink("before")}
+			kind := object.KindConflict
 			switch refuser {
 			case "name":
 				calls[2].Name = "after"
 			case "file":
-				calls[2], kind = q.Unlink("after"), object.KindConflict
+				calls[2] = q.Step(replication.QueuedUnlink, "after")
 				time.Sleep(time.Second)
 				WriteAt(t, n, q.IDs["after"], 0, []byte("changed"))
 			case "decider":
 				calls[2].Inode, kind = calls[2].Inode-3, object.KindInvalid
 			}
-			if applied, err := q.Apply(false, calls...); err != nil || applied.Calls != 2 {
-				t.Errorf("the batch: %+v, %v", applied, err)
+			if applied, err := q.Try(false, calls...); err != nil || applied.Steps != 2 {
+				t.Errorf("the log: %+v, %v", applied, err)
 			}
-			_, err := q.Apply(false, calls[2:]...)
+			_, err := q.Try(true, calls[2:]...)
 			assert.Kind(t, err, kind)
 			if got, want := namesIn(t, n, dir.ID, 10, func() {}), []string{"a", "after", "b", "before"}; !slices.Equal(got, want) {
 				t.Errorf("the directory has %q, want %q", got, want)
@@ -129,14 +115,14 @@ func TestRefusalInASplitDirectoryLeavesAPrefix(t *testing.T) {
 }
 
 // The decider applies six of the calls. Its node crashes before each entry in turn.
-func TestBatchInASplitDirectoryIsAtomic(t *testing.T) {
+func TestLogInASplitDirectoryIsAtomic(t *testing.T) {
 	need.Long(t)
 	for crashAt := int64(1); crashAt <= 7; crashAt++ {
 		SimulateCase(t, crashAt, func(t *testing.T) {
-			n, ctx := NewNode(t)
+			n, _ := NewNode(t)
 			dir := SplitWithFiles(t, n, "dir", []object.PartitionID{1, 2, 3})
-			q := NewSplitQueue(t, n, dir.ID, dir.ID, "before")
-			calls, want := []replication.DelegatedCall{q.Unlink("before")}, []string{"0", "1", "2", "3", "4", "after"}
+			q := splitLog(t, n, dir.ID, dir.ID, "before")
+			calls, want := []replication.QueuedStep{q.Unlink("before")}, []string{"0", "1", "2", "3", "4", "after"}
 			for i := range 12 {
 				calls = append(calls, q.File(fmt.Sprint(i), ""))
 			}
@@ -148,14 +134,12 @@ func TestBatchInASplitDirectoryIsAtomic(t *testing.T) {
 				}
 				return nil
 			})
-			token, batch := NewToken(), replication.DelegatedBatch{Calls: q.InPart(calls...)}
-			_, err := n.ApplyBatch(replication.WithToken(replication.WithHolder(ctx, q.ID), token), batch)
+			_, err := q.Try(false, calls...)
 			stop()
 			if got := namesIn(t, n, dir.ID, 100, func() {}); !slices.Equal(got, want) && (err == nil || !slices.Equal(got, []string{"after", "before"})) {
 				t.Errorf("after %v the directory has %q", err, got)
 			}
-			token.Retry = true
-			if applied, err := n.ApplyBatch(replication.WithToken(replication.WithHolder(ctx, q.ID), token), batch); err != nil || applied.Calls != 6 {
+			if applied, err := q.Try(true, calls...); err != nil || applied.Steps != 6 {
 				t.Errorf("the retry: %+v, %v", applied, err)
 			}
 			if got := namesIn(t, n, dir.ID, 100, func() {}); !slices.Equal(got, want) {
@@ -167,15 +151,16 @@ func TestBatchInASplitDirectoryIsAtomic(t *testing.T) {
 	}
 }
 
-func TestBatchNamesOnlyPartsOfItsDirectory(t *testing.T) {
+func TestLogNamesOnlyPartsOfItsDirectory(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, _ := NewNode(t)
 		dir, other := SplitWithFiles(t, n, "dir", []object.PartitionID{1, 2}), SplitWithFiles(t, n, "other", []object.PartitionID{1, 2})
-		q := NewSplitQueue(t, n, dir.ID, dir.Split.Fragments[0])
-		q.Part = other.Split.Fragments[0]
-		_, err := q.Apply(false, q.File("file", ""))
+		q := splitLog(t, n, dir.ID, dir.Split.Fragments[0])
+		step := q.File("file", "")
+		step.Part = other.Split.Fragments[0]
+		_, err := q.Try(false, step)
 		assert.Kind(t, err, object.KindStale)
-		_, _, err = q.Create(replication.DelegatedCreation{Dir: dir.ID, Part: q.Part, Name: "file"}, "")
+		_, _, err = q.Holder.Create(replication.DelegatedCreation{Dir: dir.ID, Part: step.Part, Name: "file"}, "")
 		assert.Kind(t, err, object.KindStale)
 	})
 }

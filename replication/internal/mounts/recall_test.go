@@ -16,81 +16,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A mount's later calls are conditional on what its earlier ones have committed. It learns that from
-// Entry, also when a quota or a demotion makes the node apply the calls one by one.
-func TestCallAppliedAloneNamesItsEntry(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := OpenMember(t, NewConfig(t))
-		_, err := n.CreateBucket(t.Context(), "box", "me")
-		Must(t, err)
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
-		_, err = n.SetQuota(t.Context(), "box", replication.Quota{Bytes: 1 << 30})
-		Must(t, err)
-		mode := uint32(0o700)
-		chmod := replication.DelegatedCall{Op: replication.DelegatedSetAttr, Dir: q.IDs["."], Attr: replication.SetAttr{Mode: &mode}}
-		calls := []replication.DelegatedCall{q.File("f", "text"), q.Rename("f", "g"), q.Mkdir("sub"), chmod, q.Call(replication.DelegatedUnlink, "g")}
-		for i, c := range calls {
-			applied, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: calls[i:]})
-			if Must(t, err); applied.Calls != 1 || applied.Index != 0 || len(applied.Inodes) == 0 {
-				t.Fatalf("call %d: %+v", i, applied)
-			}
-			for _, changed := range applied.Inodes {
-				if changed.Change != applied.Entry {
-					t.Errorf("operation %d changed inode %s in entry %d, but reports %d", c.Op, changed.ID, changed.Change, applied.Entry)
-				}
-			}
-		}
-	})
-}
-
-func TestRetriedCallReportsOnlyIDsThatItReserved(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := OpenMember(t, NewConfig(t))
-		_, err := n.CreateBucket(t.Context(), "box", "me")
-		Must(t, err)
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
-		retry := func(c replication.DelegatedCall) (reserved bool) {
-			applied := q.SendTwice(replication.DelegatedBatch{Calls: []replication.DelegatedCall{c}, Reserve: true})
-			if applied.Index != 0 {
-				q.Next = object.NewInodeID(c.Dir.Partition(), applied.Index, 1)
-			}
-			q.Send(q.File("after-"+c.Name, "text"))
-			return applied.Index != 0
-		}
-		if !retry(q.Mkdir("batched")) {
-			t.Error("the retry of a batch reports no IDs")
-		}
-		_, err = n.SetQuota(t.Context(), "box", replication.Quota{Bytes: 1 << 30})
-		Must(t, err)
-		link := q.Call(replication.DelegatedCreate, "link")
-		link.Node = replication.NewNode{Type: object.TypeSymlink, Target: "there"}
-		retry(link)
-		retry(q.Mkdir("alone"))
-	})
-}
-
-// The stored result of a write counts bytes where that of a batch counts calls.
-func TestRetriedFillReportsOnlyCallsThatWereApplied(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := OpenMember(t, NewConfig(t))
-		_, err := n.CreateBucket(t.Context(), "box", "me")
-		Must(t, err)
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
-		q.Send(q.File("early", ""), q.File("late", ""))
-		retry := func(name string, want int) {
-			fill := q.Call(replication.DelegatedFill, name)
-			fill.Content = []byte("text")
-			applied := q.SendTwice(replication.DelegatedBatch{Calls: []replication.DelegatedCall{fill, q.File("after-"+name, "text")}})
-			if applied.Calls != want {
-				t.Errorf("the retry that fills %s reports %d calls, want %d", name, applied.Calls, want)
-			}
-		}
-		retry("early", 2)
-		SplitApart(t, n, q.IDs["."])
-		retry("late", 1)
-	})
-}
-
 // The holder commits a call a second, so its lease ends long before its queue does.
 func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
 	const calls, longest = 25, 5*time.Minute + 10*time.Second
@@ -106,7 +31,7 @@ func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
 		"demotion":         {demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
 		"listed, snapshot": {listed: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
 		"listed, demotion": {listed: true, demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
-		"only batches":     {demotes: true, sends: calls, least: calls * time.Second, most: (calls + 20) * time.Second},
+		"only steps":       {demotes: true, sends: calls, least: calls * time.Second, most: (calls + 20) * time.Second},
 		"dead":             {demotes: true, most: 13 * time.Second},
 		"dead, snapshot":   {least: 7 * time.Second, most: 9 * time.Second}, // its worker may be restarting
 		"never finishes":   {demotes: true, renews: true, least: time.Minute, most: longest},
@@ -115,7 +40,7 @@ func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				n, ctx := NewNode(t)
 				time.Sleep(10 * time.Second) // a new leader's grace period
-				q, root := NewQueue(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
+				q, root := NewLogIn(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
 				page := q.Acquire(q.IDs["."])
 				if c.demotes {
 					announceReadOnly(t, n, root)
@@ -167,7 +92,7 @@ func TestFailedSnapshotLetsMountsQueueAgain(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
 		time.Sleep(10 * time.Second) // a new leader's grace period
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
 		WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
 			r, err := propose()
 			if c.Cut != nil && c.Cut.Recall {
@@ -188,7 +113,7 @@ func TestSnapshotsDoNotPauseADelegation(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
 		time.Sleep(10 * time.Second) // a new leader's grace period
-		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
 		page := q.Acquire(q.IDs["."])
 		for i := range 3 {
 			created := make(chan error, 1)
@@ -207,22 +132,17 @@ func TestSnapshotsDoNotPauseADelegation(t *testing.T) {
 }
 
 // A queue that goes call by call keeps a demotion waiting.
-func TestQueueIsCommittedInBatchesBeforeADemotion(t *testing.T) {
+func TestQueueIsCommittedInOneRunBeforeADemotion(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := OpenMember(t, NewConfig(t))
 		_, err := n.CreateBucket(t.Context(), "box", "me")
 		Must(t, err)
-		q, root := NewQueue(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
+		q, root := NewLogIn(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
 		announceReadOnly(t, n, root)
 
-		for _, calls := range [][]replication.DelegatedCall{
-			{q.File("f", "text"), q.Rename("f", "g"), q.Mkdir("sub"), q.File("sub/f", "text")},
-			{{Op: replication.DelegatedClaim, Dir: q.IDs["."]}},
-		} {
-			applied, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: calls, Reserve: true})
-			if Must(t, err); applied.Calls != len(calls) || (applied.Index == 0) != (calls[0].Op == replication.DelegatedClaim) {
-				t.Errorf("%d of %d calls were applied, with claims from entry %d", applied.Calls, len(calls), applied.Index)
-			}
+		q.WantRuns(1, q.File("f", "text"), q.Rename("f", "g"), q.Mkdir("sub"), q.File("sub/f", "text"))
+		if granted, err := n.Claim(q.Own(), []replication.WantedClaim{{Dir: q.IDs["."]}}); err != nil || granted[0].Held {
+			t.Errorf("a further claim returns %+v, %v", granted, err)
 		}
 	})
 }
@@ -231,7 +151,7 @@ func TestQueueIsCommittedInBatchesBeforeADemotion(t *testing.T) {
 func TestRecallBeforeADemotionCoversADirectoryThatIsMadeMeanwhile(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, _ := NewNode(t)
-		q, root := NewQueue(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
+		q, root := NewLogIn(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
 		page := q.Acquire(q.IDs["."])
 		renewal := replication.DelegationRenewal{Holder: q.ID, Epoch: page.Grant.Epoch}
 		renew := func() []object.InodeID {
