@@ -125,12 +125,6 @@ func (n *Node) View(ctx context.Context) (*Overview, error) {
 	return n.admin.View(ctx)
 }
 
-// Upgraded reports whether the cluster uses protocol 8, and raises its floor as far as that rises by
-// itself. Upgrade reports on the upgrade to this release.
-func (n *Node) Upgraded(ctx context.Context) bool {
-	return n.coord.Unified(ctx)
-}
-
 // Usage returns the capacity of this node's disks.
 func (n *Node) Usage(ctx context.Context) (Usage, error) {
 	return n.disks.Usage(ctx)

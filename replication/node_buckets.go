@@ -88,9 +88,6 @@ func (n *Node) CheckSettings(ctx context.Context, bucket string, s PlannedSettin
 	if s.Quota != nil {
 		errs = append(errs, n.mirrors.CheckQuota(ctx, bucket, *s.Quota))
 	}
-	if s.ObjectLock {
-		errs = append(errs, n.mirrors.CheckObjectLock(ctx, bucket))
-	}
 	return cmp.Or(errs...)
 }
 
@@ -99,7 +96,6 @@ type PlannedSettings struct {
 	Scheme     *object.Scheme
 	Encryption *bool
 	Quota      *Quota
-	ObjectLock bool
 }
 
 // WithQuotaClient names the grants that the mutations made with ctx spend, and that Reserve sets.

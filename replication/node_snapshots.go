@@ -37,8 +37,7 @@ const MaxSnapshots = namespace.MaxSnapshots
 var ErrSnapshotLimit = snapshots.ErrLimit
 
 // CreateSnapshot takes a crash-consistent snapshot of a bucket. An empty name stands for the time.
-// It fails with KindExists if the name is taken, KindQuota at MaxSnapshots, and KindVersion while a
-// node runs a release without snapshots.
+// It fails with KindExists if the name is taken, and KindQuota at MaxSnapshots.
 func (n *Node) CreateSnapshot(ctx context.Context, bucket, name string) (Snapshot, error) {
 	return n.snapshots.Create(ctx, mutationOf(ctx), bucket, name)
 }

@@ -84,9 +84,6 @@ func (n *Node) LocksOf(root object.InodeID) (locks bool, r Retention) {
 
 // SetLocks enables object lock in a versioned bucket for good, and sets its default retention.
 func (n *Node) SetLocks(ctx context.Context, bucket string, r Retention) error {
-	if err := n.mirrors.CheckObjectLock(ctx, bucket); err != nil {
-		return object.WithOp(err, "set object lock", bucket, "")
-	}
 	return n.buckets.SetLocks(ctx, mutationOf(ctx), bucket, r)
 }
 

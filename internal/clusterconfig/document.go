@@ -53,7 +53,7 @@ type Origin struct {
 	// Shared are own providers that are sent only for their Provider.Arrived, and without their secrets.
 	Shared map[string]bool `json:"shared,omitempty"`
 
-	// Remembers says that the cluster has formats.Standby. Removed are the keys that it remembers, oldest first.
+	// Remembers is set by every cluster from protocol 24 on. Removed are the keys that it remembers, oldest first.
 	Remembers bool          `json:"remembers,omitempty"`
 	Removed   []api.Removal `json:"removed,omitempty"`
 	// Disabled are not among the Users, so a reader that knows nothing of them gives them no access.

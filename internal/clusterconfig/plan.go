@@ -178,6 +178,10 @@ func Inspect(ctx context.Context, client *api.Client) (Cluster, error) {
 	if err != nil {
 		return Cluster{}, err
 	}
+	if !d.Origin.Remembers {
+		return Cluster{}, object.Errorf(object.KindVersion, "the cluster is too old for this program: upgrade all its nodes to 0.5.0 or later, "+
+			"and run 'bucketdb cluster upgrade finish' if it has come from an earlier release")
+	}
 	for name, u := range d.Origin.Disabled {
 		d.Users[name] = u.User
 		if u.Limits != (api.Limits{}) {

@@ -81,11 +81,7 @@ func settingChange(s bucketsettings.Setting, bucket string, old, want Bucket, ex
 		return c
 	}
 	c.take = writing(s, bucket, narrowed)
-	if s == bucketsettings.Owner { // a target of 0.4.0 takes that only once it is promoted
-		c.take = func(ctx context.Context, c *api.Client) error {
-			return ignoring(object.KindReadOnly, writing(s, bucket, narrowed)(ctx, c))
-		}
-	} else if rest.Old == rest.New {
+	if rest.Old == rest.New {
 		c.run = nil
 	}
 	return c

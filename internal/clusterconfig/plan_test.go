@@ -2,6 +2,8 @@ package clusterconfig_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -190,17 +192,30 @@ func TestTakeoverLeavesWhatIsTheClustersOwn(t *testing.T) {
 	}
 }
 
+// A cluster of 0.5.0 whose upgrade is open exports what one of 0.4.0 does.
+func TestClusterBelowProtocol24IsNotChanged(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if strings.HasSuffix(r.URL.Path, "/login") {
+			fmt.Fprint(w, `{"user": "admin", "expires": "2100-01-01T00:00:00Z"}`)
+		} else {
+			fmt.Fprint(w, `{"format": 1, "origin": {"cluster": "01"}}`)
+		}
+	}))
+	defer node.Close()
+	client, err := api.NewClient([]string{node.URL}, api.ClientOptions{})
+	must(t, err)
+	defer client.Close()
+	if _, err := clusterconfig.Inspect(t.Context(), client); !object.IsKind(err, object.KindVersion) || !strings.Contains(err.Error(), "upgrade finish") {
+		t.Errorf("inspecting it: %v", err)
+	}
+}
+
 func TestPermissionToRotateKeysTravelsOnlyToTheOtherClustersUsers(t *testing.T) {
 	withCluster(t, func(t *testing.T, c cluster, _ string) {
 		const theirs = `{format: 1, users: {ana: {keys: {ANA1: secret-of-ana}}}, limits: {"*": {rotate_keys: yes}}}`
 		c.apply(c.compare(`{format: 1, users: {own: {keys: {OWN1: secret-of-own}}}}`, false))
 		must(t, c.ChangeSite(t.Context(), api.SiteChange{Step: api.SitePromote}))
-
-		upgrading := c.inspect()
-		upgrading.Origin.Remembers = false
-		early := upgrading.TakeOver(clusterconfig.Takeover{From: parse(t, theirs)})
-		wantAll(t, fmt.Sprint(*early), "upgrade is not finished")
-		wantAll(t, fmt.Sprint(early.Changes), "ana", "not rotate_keys")
 
 		c.apply(c.inspect().TakeOver(clusterconfig.Takeover{From: parse(t, theirs)}))
 		wantAll(t, c.export(), "'*':\n    rotate_keys: true", "own:\n    rotate_keys: false")

@@ -202,7 +202,7 @@ func (p *planner) enable(user string) {
 
 func (p *planner) removingKey(user, id string, forget bool) request {
 	return func(ctx context.Context, c *api.Client) error {
-		if forget && p.have.Origin.Remembers {
+		if forget {
 			return ignoring(object.KindNotFound, c.DropKey(ctx, user, id))
 		}
 		return ignoring(object.KindNotFound, c.RemoveKey(ctx, user, id))
@@ -226,7 +226,7 @@ func (p *planner) key(user, holder string, key api.Credentials) {
 	removed := p.removed.hasKey(id, key.SecretKey) && old != key.SecretKey
 	change := Change{Subject: subject("user", user), Setting: subject("key", id), New: exists, Warning: when(removed, wasRemoved), vital: true, gives: true,
 		run: func(ctx context.Context, c *api.Client) error {
-			if removed && p.have.Origin.Remembers {
+			if removed {
 				return c.ReviveKey(ctx, user, key)
 			}
 			return c.ImportKey(ctx, user, key)
@@ -267,7 +267,7 @@ func (p *planner) removeUsersAndProviders() {
 	for name := range sorted(p.have.Users) {
 		p.addUnless(cmp.Or(when(name == p.have.Caller, locksOut), waits), Change{Subject: subject("user", name),
 			Old: exists, New: when(has(p.want.Users, name), exists), take: func(ctx context.Context, c *api.Client) error {
-				if p.exact && p.have.Origin.Remembers {
+				if p.exact {
 					return c.DropUser(ctx, name)
 				}
 				return c.RemoveUser(ctx, name)

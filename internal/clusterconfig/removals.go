@@ -106,7 +106,7 @@ func (p *planner) learn(list []api.Removal, d *Document) (unknown []api.Removal)
 }
 
 func (p *planner) remember(unknown []api.Removal) {
-	if len(unknown) == 0 || !p.have.Origin.Remembers {
+	if len(unknown) == 0 {
 		return
 	}
 	p.add(Change{Subject: "cluster", Setting: "removed keys to remember", New: fmt.Sprint(len(unknown)), prepares: true,

@@ -71,8 +71,8 @@ func (c Cluster) Close(foreign map[string]bool, prune bool) *Plan {
 func (c Cluster) Prune() *Plan {
 	m := c.newMerger(Takeover{From: New()})
 	m.want = m.have.Clone()
-	for name, u := range c.Users {
-		if has(c.Origin.Disabled, name) || !c.Origin.Remembers && !c.Origin.OwnUsers[name] && len(u.Keys) == 0 {
+	for name := range c.Users {
+		if has(c.Origin.Disabled, name) {
 			delete(m.want.Users, name)
 			delete(m.want.Limits, name)
 		}

@@ -36,8 +36,8 @@ func (m *merger) pinOwnLimits() {
 	pin := func(whose, prefix string, change api.LimitsChange, l *api.Limits, isAdministrator bool) {
 		own, pinned := ParseLimits(*l), control.Limits{}
 		for _, limit := range AllLimits() {
-			if limit == control.LimitRotateKeys && (change.Provider != "" || !m.have.Origin.Remembers) {
-				continue // a rule cannot have it, and dropRotation removes it from the default
+			if limit == control.LimitRotateKeys && change.Provider != "" {
+				continue // a rule cannot have it
 			}
 			if _, set := own[limit]; !set && valueOf(old, limit) != valueOf(next, limit) && (!isAdministrator || limit == control.LimitPublic) {
 				pinned[limit] = valueOf(old, limit)
@@ -94,23 +94,7 @@ func (m *merger) mergeLimits(takesDefault bool) {
 			m.want.Limits[name] = inherit(l, inherited, m.From.Users[name].isAdministrator())
 		}
 	}
-	m.dropRotation()
 	m.keepOwnBuckets()
-}
-
-// dropRotation leaves out the permission to rotate keys if this cluster cannot store it yet, so that
-// an open upgrade does not stop a promotion. formats.KeyRotation has the protocol of formats.Standby.
-func (m *merger) dropRotation() {
-	if m.have.Origin.Remembers {
-		return
-	}
-	for name, l := range sorted(m.want.Limits) {
-		if l.RotateKeys != nil {
-			l.RotateKeys = nil
-			m.want.Limits[name] = l
-			m.note("the limit rotate_keys of %s is left out, because this cluster's upgrade is not finished", configtext.Quoted(name))
-		}
-	}
 }
 
 // keepOwnBuckets does not let the limits of root, or the default, open or close an own bucket. keepClosed

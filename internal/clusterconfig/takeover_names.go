@@ -30,15 +30,13 @@ func (m *merger) separateNames(removed []api.Removal) {
 	for name := range sorted(used) {
 		switch {
 		case name == rootUser || m.fixed[subject("user", name)]:
-		case m.have.Origin.OwnUsers[name] && m.have.Origin.Remembers:
+		case m.have.Origin.OwnUsers[name]:
 			m.renameUser(name, freeName(name, 64, func(n string) bool { return used[n] || has(m.have.Users, n) }))
 		case has(m.From.Users, name) && !has(m.have.Users, name):
 			m.disown(name, freeName(name, 64, func(n string) bool { return used[n] || has(m.have.Users, n) }))
 		}
 	}
-	if m.have.Origin.Remembers {
-		m.separateProviders()
-	}
+	m.separateProviders()
 }
 
 // separateProviders has each of the configuration's providers get its name, and its issuer no other.

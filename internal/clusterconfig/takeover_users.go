@@ -26,7 +26,7 @@ func (m *merger) identify() {
 		hadKey := m.restores && m.removed.some(from, func(r api.Removal) bool { return r.User == name && !r.WithUser })
 		switch {
 		case !m.have.Origin.OwnUsers[name] || !sharesKey && !hadKey && !m.original:
-		case m.restores || !m.have.Origin.Remembers || name == m.Ignored:
+		case m.restores || name == m.Ignored:
 			m.fixed[subject("user", name)] = true
 		default:
 			delete(m.have.Origin.OwnUsers, name)
@@ -142,16 +142,11 @@ func (m *merger) keepOwnUser(name string, merged User) {
 	}
 }
 
-// disable keeps a user that the configuration lacks from doing anything. Before formats.Standby, only the
-// loss of its keys does that.
+// disable keeps a user that the configuration lacks from doing anything.
 func (m *merger) disable(name string) {
 	moved := m.From.holders()
 	maps.DeleteFunc(m.want.Users[name].Keys, func(id, _ string) bool { return has(moved, id) })
-	if m.have.Origin.Remembers {
-		m.disabled[name] = true
-	} else {
-		m.want.Users[name] = User{Grants: m.want.Users[name].Grants}
-	}
+	m.disabled[name] = true
 	m.Withheld = append(m.Withheld, Change{Subject: subject("user", name), Old: exists})
 }
 
@@ -187,7 +182,7 @@ func (m *merger) shareProvider(name string, have, from Provider) {
 	sameIssuer := from.Settings.Issuer == "" || from.Settings.Issuer == have.Settings.Issuer
 	covered := !slices.ContainsFunc(arrived, func(r Rule) bool { return !contains(ruleWith(have.Rules, r.Claims).Grants, r.Grants) })
 	switch {
-	case sameIssuer && !m.restores && m.have.Origin.Remembers:
+	case sameIssuer && !m.restores:
 		have.Arrived = arrived
 		m.want.Providers[name] = have
 	case !sameIssuer || !covered:

@@ -206,17 +206,6 @@ func (c condition) holds(r *Request, allow bool) bool {
 	return slices.ContainsFunc(values, fits)
 }
 
-// extended reports whether the condition is part of an extended policy; see Policy.Extended.
-func (c condition) extended() bool {
-	_, basic := kindOfBasic(c.key)
-	fraction := strings.HasPrefix(c.operator, "Numeric") && slices.ContainsFunc(c.want, func(want string) bool {
-		_, err := strconv.ParseInt(want, 10, 32)
-		return err != nil
-	})
-	return !basic || fraction || c.every || c.some || c.operator == "DateEquals" || strings.HasPrefix(c.operator, "Arn") ||
-		slices.ContainsFunc(c.want, hasVariable)
-}
-
 // selectsObjects reports whether the same request can meet the condition for one object and not for
 // another.
 func (c condition) selectsObjects() bool {

@@ -26,15 +26,12 @@ func Kept(raw []byte) *Policy {
 }
 
 // CheckNew returns why a bucket with these extended attributes cannot take a policy: KindPermission
-// if its public access block forbids it, and otherwise KindInvalid. upgraded reports whether every
-// node understands variables and the newer conditions.
-func CheckNew(raw []byte, bucket string, xattrs map[string][]byte, upgraded func() bool) error {
+// if its public access block forbids it, and otherwise KindInvalid.
+func CheckNew(raw []byte, bucket string, xattrs map[string][]byte) error {
 	p, err := Parse(raw, bucket)
 	switch {
 	case err != nil:
 		return err
-	case p.Extended() && !upgraded():
-		return invalid("the policy has variables or conditions that a node in this cluster does not support: upgrade all nodes first")
 	case p.Public() && KeptBlock(xattrs[BlockAttribute]).BlockPublicPolicy:
 		return object.Errorf(object.KindPermission, "the policy is public, which the bucket's public access block forbids: change that first")
 	}

@@ -30,39 +30,25 @@ func canonicalKey(key string) string {
 // kindOf is the kind of a canonical key's values; false: the key is not supported.
 func kindOf(key string) (kind, bool) {
 	switch key {
-	case "aws:principalisawsservice", "aws:viaawsservice", "s3:objectcreationoperation":
+	case "aws:sourceip":
+		return address, true
+	case "aws:principalisawsservice", "aws:securetransport", "aws:viaawsservice", "s3:objectcreationoperation":
 		return truth, true
-	case "s3:object-lock-retain-until-date":
+	case "aws:currenttime", "s3:object-lock-retain-until-date":
 		return date, true
-	case "aws:epochtime", "s3:object-lock-remaining-retention-days", "s3:signatureage", "s3:tlsversion":
+	case "aws:epochtime", "s3:max-keys", "s3:object-lock-remaining-retention-days", "s3:signatureage", "s3:tlsversion":
 		return number, true
 	case "aws:principalarn", "aws:principaltype", "aws:userid", "s3:authtype", "s3:if-match", "s3:if-none-match",
 		"s3:object-lock-legal-hold", "s3:object-lock-mode", "s3:requestobjecttagkeys", "s3:signatureversion", "s3:versionid",
 		"s3:x-amz-grant-full-control", "s3:x-amz-grant-read", "s3:x-amz-grant-read-acp", "s3:x-amz-grant-write",
 		"s3:x-amz-grant-write-acp", "s3:x-amz-object-ownership", "s3:x-amz-server-side-encryption-aws-kms-key-id",
-		"s3:x-amz-server-side-encryption-customer-algorithm", "s3:x-amz-website-redirect-location":
+		"s3:x-amz-server-side-encryption-customer-algorithm", "s3:x-amz-website-redirect-location",
+		"aws:username", "aws:useragent", "aws:referer", "s3:prefix", "s3:delimiter", "s3:x-amz-acl", "s3:x-amz-copy-source",
+		"s3:x-amz-metadata-directive", "s3:x-amz-server-side-encryption", "s3:x-amz-storage-class", "s3:x-amz-content-sha256":
 		return text, true
 	}
 	if name, tag, _ := strings.Cut(key, "/"); tag != "" {
 		return text, name+"/" == existingTag || name+"/" == requestTag
-	}
-	return kindOfBasic(key)
-}
-
-// kindOfBasic is kindOf for the keys that nodes of every protocol version support.
-func kindOfBasic(key string) (kind, bool) {
-	switch key {
-	case "aws:sourceip":
-		return address, true
-	case "aws:securetransport":
-		return truth, true
-	case "aws:currenttime":
-		return date, true
-	case "s3:max-keys":
-		return number, true
-	case "aws:username", "aws:useragent", "aws:referer", "s3:prefix", "s3:delimiter", "s3:x-amz-acl", "s3:x-amz-copy-source", "s3:x-amz-metadata-directive",
-		"s3:x-amz-server-side-encryption", "s3:x-amz-storage-class", "s3:x-amz-content-sha256":
-		return text, true
 	}
 	return 0, false
 }

@@ -164,14 +164,6 @@ func (p *Policy) WithoutEveryone() *Policy {
 
 func allowsEveryone(s statement) bool { return s.allow && s.everyone }
 
-// Extended reports whether the policy uses variables, or condition keys or operators that came with
-// version 8 of the protocol. An older node cannot parse such a policy, and would deny everything.
-func (p *Policy) Extended() bool {
-	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool {
-		return slices.ContainsFunc(s.resources.any, hasVariable) || slices.ContainsFunc(s.conditions, condition.extended)
-	})
-}
-
 // Denies reports whether the policy denies anybody anything.
 func (p *Policy) Denies() bool {
 	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return !s.allow })

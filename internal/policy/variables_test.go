@@ -25,15 +25,12 @@ func TestVariablesInResources(t *testing.T) {
 		{"${$}{x}", "ana", "${x}", Allowed},
 	} {
 		p := parse(t, policyOf(everyone+`'Action':'s3:GetObject','Resource':'arn:aws:s3:::box/`+c.resource+`'`))
-		if got := p.Decide(&Request{Action: "s3:GetObject", Key: c.key, User: c.user}); got != c.want || !p.Extended() {
-			t.Errorf("%+v: %v, extended %v", c, got, p.Extended())
+		if got := p.Decide(&Request{Action: "s3:GetObject", Key: c.key, User: c.user}); got != c.want {
+			t.Errorf("%+v: %v", c, got)
 		}
 	}
 	if got, ok := (&Request{}).expand("home/${aws:username, 'guest'}", false); got != "home/guest" || !ok {
 		t.Errorf("a default gives %q, %v", got, ok)
-	}
-	if parse(t, policyOf(everyone+reads+`,'Condition':{'NumericLessThan':{'s3:max-keys':10}}`)).Extended() {
-		t.Error("a policy that every node can parse counts as extended")
 	}
 }
 
@@ -68,8 +65,8 @@ func TestConditionKeys(t *testing.T) {
 		`'ArnLike':{'aws:PrincipalArn':'arn:aws:iam::*:user/an?'}`:             true,
 	} {
 		p := parse(t, policyOf(everyone+`'Action':'s3:GetObject','Resource':'arn:aws:s3:::box/*','Condition':{`+condition+`}`))
-		if got := p.Decide(&r) == Allowed; got != holds || !p.Extended() {
-			t.Errorf("%s: holds %v, extended %v", condition, got, p.Extended())
+		if got := p.Decide(&r) == Allowed; got != holds {
+			t.Errorf("%s: holds %v", condition, got)
 		}
 	}
 }

@@ -33,7 +33,6 @@ type Root struct {
 
 // EnsureRoot gives the cluster its root credentials: the given ones (nil: none were given), else those
 // that it has, else new ones. All nodes have the same; each keeps them in a file of mode 0600 in dir.
-// KindVersion: a node of the cluster is too old to know users.
 func EnsureRoot(ctx context.Context, node *replication.Node, given *api.Credentials, dir string) (Root, error) {
 	r := Root{Path: filepath.Join(dir, RootName)}
 	if given != nil {

@@ -68,11 +68,7 @@ func (a *Authority) AllowPublic(ctx context.Context, who Identity, owner string)
 		return err
 	}
 	ctx = replication.WithToken(ctx, replication.Token{}) // the client's is for the change that follows
-	err = a.node.SetLimits(ctx, control.SetLimits{User: owner, Conditions: who.Session.Conditions})
-	if object.IsKind(err, object.KindVersion) {
-		return nil // there are no limits until the upgrade is finished
-	}
-	return err
+	return a.node.SetLimits(ctx, control.SetLimits{User: owner, Conditions: who.Session.Conditions})
 }
 
 func checkPublic(users *control.Users, who Identity, owner string) error {

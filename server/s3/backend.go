@@ -62,9 +62,8 @@ type attributeStore interface {
 	SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error
 }
 
-// clusterState reports the cluster's users and protocol version.
-type clusterState interface {
-	Upgraded(ctx context.Context) bool
+// userStore reports the cluster's users.
+type userStore interface {
 	UsersNow(ctx context.Context) (*control.Users, error)
 }
 
@@ -74,5 +73,5 @@ type backend interface {
 	uploadStore
 	bucketStore
 	attributeStore
-	clusterState
+	userStore
 }

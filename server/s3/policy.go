@@ -20,7 +20,7 @@ func (x *call) checkPolicy(raw []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch err := policy.CheckNew(raw, x.bucket, b.Xattrs, func() bool { return x.node.Upgraded(x.ctx) }); {
+	switch err := policy.CheckNew(raw, x.bucket, b.Xattrs); {
 	case object.IsKind(err, object.KindPermission):
 		return nil, fail(codeAccessDenied, "%v", err)
 	case err != nil:

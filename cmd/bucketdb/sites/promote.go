@@ -249,9 +249,6 @@ func (p *Promotion) freeze(ctx context.Context) error {
 		p.options.Configuration, p.state.Applied, p.state.Pending = p.Configuration.ID, p.Configuration.ID, []string{everything}
 	}
 	err := p.operator.ChangeSite(ctx, api.SiteChange{Step: api.SiteFreeze, Promotion: &p.state})
-	if object.IsKind(err, object.KindInvalid) { // a node of 0.4.0 lacks that step
-		err = p.operator.ChangeSite(ctx, api.SiteChange{Promotion: &p.state})
-	}
 	if err == nil {
 		err = p.plan(ctx)
 	}

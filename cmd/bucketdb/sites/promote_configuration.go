@@ -87,7 +87,7 @@ func (p *Promotion) planConfiguration(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if here.Origin.Remembers && !p.options.named {
+	if !p.options.named {
 		if err := p.planNames(here.Document, t.From); err != nil {
 			return err
 		}

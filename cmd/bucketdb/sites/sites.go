@@ -137,8 +137,8 @@ func (o Operator) Accept(ctx context.Context, terms api.SiteTerms) error {
 	return o.ChangeSite(ctx, api.SiteChange{Accept: &terms})
 }
 
-// hasWrittenTerms reports whether a target has the terms in its settings, as it does until the cluster's upgrade
-// from 0.4.0 is finished.
+// hasWrittenTerms reports whether a target has the terms in its settings, as 0.4.0 stored them. It has until
+// the source's next offer.
 func hasWrittenTerms(m api.Mirror) bool { return m.Origin != "" && m.SourceBucket == "" }
 
 func (o Operator) updateTargets(ctx context.Context, old, terms api.SiteTerms) error {

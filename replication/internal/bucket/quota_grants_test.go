@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -246,27 +245,6 @@ func TestLoweredQuotaEndsTheNodesShares(t *testing.T) {
 		Must(t, PutSize(n, ctx, "box", "first", 100))
 		LimitBox(t, []*Node{n}, replication.Quota{Bytes: 500})
 		assert.Kind(t, PutSize(n, ctx, "box", "second", 401), object.KindQuota)
-	})
-}
-
-func TestQuotaHoldsBeforeGrants(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n, err := OpenSpeaking(t, NewConfig(t), 1, formats.Tenants.Protocol()-1)
-		Must(t, err)
-		ctx := t.Context()
-		BucketWithScheme(t, n, "box", object.DefaultScheme)
-		root := LimitBox(t, []*Node{n}, replication.Quota{Bytes: 1000})
-		g := NewGrantee(t, n, root, "dir")
-		g.WantReserved(n, 600, 600, replication.Reservation{Bytes: 600})
-		assert.Kind(t, PutSize(n, ctx, "box", "other", 401), object.KindQuota)
-		Must(t, PutSize(n, ctx, "box", "other", 400))
-		Must(t, g.Write(n, 600))
-		assert.Kind(t, g.Write(n, 1), object.KindQuota)
-		_, err = n.SetQuota(ctx, "box", replication.Quota{SnapshotBytes: 1})
-		assert.Kind(t, err, object.KindVersion)
-		if n.GrantsQuota(root) || ledgerOf(t, n, root).Born != 0 {
-			t.Error("the cluster has grants")
-		}
 	})
 }
 

@@ -220,18 +220,19 @@ func uploadWhileANodeFails(t *testing.T, failAt int32) {
 
 func TestDataFromBeforeAnUpgradeLeavesTheCountsExact(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		cfg, ctx := NewConfig(t), t.Context()
-		cfg.Env.Protocol = formats.AutomaticProtocol
-		n := SwitchTo(t, OpenNode(t, cfg), formats.Protocol)
-		Must(t, errors.Join(n.Parts.Coord.Require(ctx, formats.Mirrors), n.HoldUpgrade(ctx, true)))
+		n, ctx := OpenNode(t, NewConfig(t)), t.Context()
 		BucketWithScheme(t, n, "box", object.DefaultScheme)
 		BucketWithScheme(t, n, "other", object.DefaultScheme)
+		var u MultipartUpload
+		var file object.InodeID
+		var release func()
+		UnderRulesOf(t, n, formats.UnfinishedUsage.Protocol()-1, func() {
+			u, file = BeginUpload(t, n, "parts"), MustPut(t, n, "file", make([]byte, 100)).Inode.ID
+			release = HoldOpen(t, n, file)
+			Must(t, errors.Join(u.Put(n, 1, 900), u.Put(n, 2, 900), n.Delete(ctx, "box", "file", replication.Conditions{}),
+				PutSize(n, ctx, "other", "linked", 10), n.LinkObject(ctx, "other", "linked", "box", "linked")))
+		})
 		LimitBox(t, []*Node{n}, replication.Quota{Bytes: 1000})
-		u, file := BeginUpload(t, n, "parts"), MustPut(t, n, "file", make([]byte, 100)).Inode.ID
-		release := HoldOpen(t, n, file)
-		Must(t, errors.Join(u.Put(n, 1, 900), u.Put(n, 2, 900), n.Delete(ctx, "box", "file", replication.Conditions{}),
-			PutSize(n, ctx, "other", "linked", 10), n.LinkObject(ctx, "other", "linked", "box", "linked")))
-		Must(t, errors.Join(n.HoldUpgrade(ctx, false), n.FinishUpgrade(ctx)))
 		wantUnfinished(t, n, replication.BucketUsage{}, replication.BucketUsage{})
 
 		releaseAgain := HoldOpen(t, n, file)

@@ -3,10 +3,7 @@ package cluster_test
 import (
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -35,15 +32,6 @@ func useVersionACLs(t *testing.T, n *Node) {
 	Must(t, n.SetVersionXattr(ctx, "acls", "key", id, namespace.XattrS3ACL, []byte("public")))
 	want("public")
 	Must(t, n.RelockVersion(ctx, "acls", "key", id, nil, new(true)))
-	err = n.SetVersionXattr(ctx, "acls", "key", id, namespace.XattrS3ACL, nil)
-	if n.Parts.Cluster.Uses(formats.Rules24) {
-		Must(t, err)
-		want("")
-	} else {
-		assert.Kind(t, err, object.KindPermission) // as on a replica of the previous release
-	}
-}
-
-func TestVersionACLChangesDuringAnOpenUpgrade(t *testing.T) {
-	sim.Run(t, func(t *testing.T) { useVersionACLs(t, ReleasedCluster(t, formats.Revisions.Protocol(), 1)[0]) })
+	Must(t, n.SetVersionXattr(ctx, "acls", "key", id, namespace.XattrS3ACL, nil))
+	want("")
 }

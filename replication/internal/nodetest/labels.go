@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -162,7 +161,7 @@ func (f *Forest) CheckAtRest() {
 			got[n.Home()] = 1
 		}
 		for _, b := range n.Buckets {
-			if got[b.Bucket] = b.Links; b.Bucket != n.Home() && f.Node.Parts.Cluster.Uses(formats.UnfinishedUsage) {
+			if got[b.Bucket] = b.Links; b.Bucket != n.Home() {
 				inodes[b.Bucket]++
 			}
 		}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -87,8 +86,7 @@ func (g *Grantee) Reserve(n *Node, least, most int64) (replication.Reservation, 
 // WantReserved compares the result of Reserve.
 func (g *Grantee) WantReserved(n *Node, least, most int64, want replication.Reservation) {
 	g.t.Helper()
-	want.Anywhere = n.Parts.Cluster.Uses(formats.Tenants)
-	want.Granted = want.Anywhere
+	want.Anywhere, want.Granted = true, true
 	if got, err := g.Reserve(n, least, most); err != nil || got != want {
 		g.t.Fatalf("asked for %d to %d, got %+v, %v, want %+v", least, most, got, err, want)
 	}

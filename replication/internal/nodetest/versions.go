@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -91,12 +90,8 @@ func UseVersionLinks(t *testing.T, n *Node) {
 		}
 	}
 	ResolveAll(t, n)
-	saved, links := uint32(3), uint32(7)
-	if n.Parts.Cluster.Uses(formats.VersionEdits) { // which saves copies
-		saved, links = 0, 1
-	}
-	if i, err := n.GetAttr(ctx, file.ID); err != nil || i.Nlink != links || i.VersionLinks != saved {
-		t.Fatalf("the file is %+v, %v; want %d versions among %d links", i, err, saved, links)
+	if i, err := n.GetAttr(ctx, file.ID); err != nil || i.Nlink != 1 || i.VersionLinks != 0 { // its versions are copies
+		t.Fatalf("the file is %+v, %v; want one link, which is no version", i, err)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -369,27 +367,6 @@ func TestCheckBeginsAgainAfterARecovery(t *testing.T) {
 		Must(t, replication.Recover(t.Context(), cfg.Config, PlanOf(t, []control.NodeID{"n2", "n3"}, ReportOf(t, cfg))))
 		if done := attachToCheck(t, OpenMember(t, cfg), started.ID); s.count()-before != done.Pass*checkedPartitions {
 			t.Errorf("%d passes have made %d surveys", done.Pass, s.count()-before)
-		}
-	})
-}
-
-func TestCheckDoesTheShareOfThePreviousRelease(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		nodes := ReleasedCluster(t, formats.Revisions.Protocol(), 3)
-		MustPut(t, nodes[0], "large", RandomBytes(1, 100_000))
-		lost := AwaitCopies(t, nodes)[0].ID
-		nodes[1] = SwitchTo(t, nodes[1], formats.Protocol)
-		MustChange(t, nodes[1], func(ctx context.Context) error {
-			_, err := nodes[1].TransferLeadership(ctx, lost.Owner, "n3", time.Hour)
-			return err
-		})
-		Must(t, nodes[2].Parts.Chunks.Delete(t.Context(), lost))
-		r := runCheckAt(t, nodes[1])().Report
-		if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, lost.String()+" is missing at node n3") || r.Replicas != 6 {
-			t.Errorf("the check found %+v", r)
-		}
-		if _, err := os.Stat(filepath.Join(nodes[1].Config.MetadataPath, "CHECK")); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("a file that 0.4.0 does not write: %v", err)
 		}
 	})
 }

@@ -3,7 +3,6 @@ package protect_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -91,13 +90,7 @@ func TestReplicasCompareEqualUnderLoad(t *testing.T) {
 
 func TestCheckReportsReplicasThatItCannotCompare(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		nodes := ReleasedCluster(t, formats.AutomaticProtocol, 3)
-		nodes[0], nodes[1] = SwitchTo(t, nodes[0], formats.Protocol), SwitchTo(t, nodes[1], formats.Protocol)
-		r, _ := replicaProblems(t, nodes[0], replication.ProblemReplicas)
-		if want := "node n3 runs a release before 0.4.0, so its 2 replicas were not compared"; len(r.Problems) > 0 ||
-			r.Replicas != 4 || !slices.Equal(r.Uncompared, []string{want}) {
-			t.Errorf("beside an old node: %+v", r)
-		}
+		nodes := ReleasedCluster(t, formats.Protocol, 3)
 		Must(t, nodes[2].Close())
 		r, texts := replicaProblems(t, nodes[0], replication.ProblemUnchecked)
 		if len(texts) != 1 || !strings.HasPrefix(texts[0], "2 replicas on node n3 were not compared") || r.Replicas != 4 {

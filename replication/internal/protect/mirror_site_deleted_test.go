@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/sites"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -237,42 +236,6 @@ func TestTargetIsRetiredAfterACrashInTheBeginningOfItsLastTransfer(t *testing.T)
 		Must(t, source.sendAll())
 		if deleted := target.deletedBuckets(); len(deleted) != len(names) {
 			t.Errorf("the deleted buckets are %q", deleted)
-		}
-	})
-}
-
-func TestStandbyFollowsTheRulesBeforeAndAfterItsUpgradeIsFinished(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, Protocol: formats.Revisions.Protocol()})
-		ctx, eve := t.Context(), source.addApplication("eve")
-		source.store(bucket, "old")
-		source.store("small", "one")
-		Must(t, errors.Join(second(source.admin.SetQuota(ctx, "small", api.Quota{Bytes: 10 << 10})), source.sendAll()))
-		target.awaitStored(bucket, "old")
-		target.awaitStored("small", "one")
-		target.rehearse(key)
-		wantRefusal(t, "a user who travels", checkStored(t, target.clientAs(eve), bucket, "old"))
-		Must(t, errors.Join(source.admin.RemoveUser(ctx, "eve"), source.sendAll(), target.promoteAll(sites.PromoteOptions{Key: key})))
-		wantRefusal(t, "a removed user", checkStored(t, target.clientAs(eve), bucket, "old"))
-		Must(t, target.demoteAll())
-		target.link.whileClosed(func() { source.discard(bucket) })
-		source.store(bucket, "new")
-		target.awaitStored("work-2", "new")
-
-		n := target.Nodes[0]
-		Must(t, n.Stop())
-		n.Protocol = 0
-		n.Start()
-		Must(t, n.AwaitStart())
-		simcluster.Eventually(t, "the finish", func() error { return target.admin.FinishUpgrade(ctx) })
-		target.awaitStored(bucket, "new")
-		Must(t, checkStored(t, target.admin, target.deletedBuckets()[0], "old"))
-		large := strings.Repeat("x", 500<<10)
-		Must(t, second(source.admin.SetQuota(ctx, "small", api.Quota{})))
-		source.store("small", large)
-		target.awaitStored("small", large) // the rehearsal has left the smaller quota in its settings
-		if b := target.configuration().Buckets[bucket]; b.Quota != (api.Quota{}) || b.Snapshots != (api.SnapshotSchedule{}) {
-			t.Errorf("the terms are still in the settings: %+v", b)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package protect_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func boxWithFiles(t *testing.T, n *Node, from, to int) {
@@ -115,17 +113,7 @@ func TestDiffToAnEarlierSnapshotHasTheNamesOfNewFragments(t *testing.T) {
 func TestFirstSearchGivesAllOldFilesTheirHints(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := openBox(t), t.Context()
-		asBefore := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
-			cmd, err := namespace.DecodeCommand(entry)
-			Must(t, err)
-			cmd.Protocol = min(cmd.Protocol, formats.Mirrors.Protocol()-1)
-			entry, err = cmd.Encode()
-			Must(t, err)
-			return n.Parts.Coord.Access.Propose(ctx, id, entry)
-		}
-		n.Parts.Coord.Hooks.Propose.Store(&asBefore)
-		boxWithFiles(t, n, 0, 12)
-		n.Parts.Coord.Hooks.Propose.Store(nil)
+		UnderRulesOf(t, n, formats.Mirrors.Protocol()-1, func() { boxWithFiles(t, n, 0, 12) })
 		_, inodes := liveState(t, n, "box")
 		hinted := func() (count int) {
 			for key, id := range inodes {

@@ -15,13 +15,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -249,19 +247,6 @@ func TestSnapshotNames(t *testing.T) {
 	})
 }
 
-func TestSnapshotsNeedProtocol11(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n, err := OpenSpeaking(t, MemberConfig(t, "n1"), transport.MinVersion, formats.Snapshots.Protocol()-1)
-		Must(t, err)
-		_, err = n.CreateBucket(t.Context(), "box", "me")
-		Must(t, err)
-		_, err = n.CreateSnapshot(t.Context(), "box", "s")
-		assert.Kind(t, err, object.KindVersion)
-		assert.Kind(t, n.SetSnapshotSchedule(t.Context(), "box", replication.SnapshotSchedule{Daily: 1}), object.KindVersion)
-		assert.Kind(t, n.DeleteSnapshot(t.Context(), "box", "s"), object.KindNotFound)
-	})
-}
-
 func TestScheduleCreatesAndExpiresSnapshots(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := NewConfig(t), t.Context()
@@ -352,7 +337,7 @@ func TestSnapshotCreationCrashesAtEveryStep(t *testing.T) {
 		for entries, err := 0, ErrCrash; err != nil; entries++ {
 			bucket := fmt.Sprint("box", entries)
 			_, err = n.CreateBucket(ctx, bucket, "me")
-			Must(t, errors.Join(err, PutResent(t, n, bucket, "dir/file", []byte("old")), n.Parts.Coord.Require(ctx, formats.Snapshots)))
+			Must(t, errors.Join(err, PutResent(t, n, bucket, "dir/file", []byte("old"))))
 			CrashAfter(n, entries, func() { _, err = n.CreateSnapshot(ctx, bucket, "crashed") })
 			buckets = append(buckets, bucket)
 		}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -36,7 +35,6 @@ func TestAbortedUploadCanBeRetried(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				n, _ := NewNode(t)
 				file, token := MustPut(t, n, "file", nil).Inode.ID, replication.Token{Session: types.RandomID(), Seq: 1}
-				Must(t, n.Parts.Coord.Require(t.Context(), formats.Delegations))
 				r, w := io.Pipe()
 				defer w.Close()
 				sent := make(chan error, 1)

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -18,18 +17,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // TestHomesOfAMove: what is under a directory whose rename to another bucket was left half way is in both; the next rename ends that.
 func TestHomesOfAMove(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, err := OpenSpeaking(t, NewConfig(t), transport.MinVersion, formats.Splits.Protocol()-1)
-		Must(t, err)
-		ctx := t.Context()
-		_, err = n.CreateBucket(ctx, "box", "me")
-		Must(t, err)
+		n, ctx := nodeWithoutPathEpochs(t, NewConfig(t)), t.Context()
 		box, deep := Mkdirs(t, n), Mkdirs(t, n, "d", "deep")
 		d := Mkdirs(t, n, "d")
 		other, err := n.CreateBucket(ctx, "other", "")

@@ -53,7 +53,7 @@ func TestRemovalOfAnotherKeyRepeatsNoArrival(t *testing.T) {
 }
 
 func TestDeletedNullVersionRevealsNoOther(t *testing.T) {
-	eachProtocol(t, func(t *testing.T, n *Node) {
+	onVersionedNode(t, func(t *testing.T, n *Node) {
 		ctx := t.Context()
 		for name, between := range map[string]int{"next": 0, "distant": 4} {
 			p := Arrangement{T: t, Node: n, Prefix: name + "/", Dir: DirIn(t, n, BoxRoot(t, n), name, 1)}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -41,25 +40,19 @@ func (c purge) prepare(p Arrangement) (id string) {
 	return p.VersionID(c.index)
 }
 
-func eachProtocol(t *testing.T, test func(*testing.T, *Node)) {
-	for _, protocol := range []uint64{formats.AutomaticProtocol, formats.Protocol} {
-		t.Run(fmt.Sprint(protocol), func(t *testing.T) {
-			sim.Run(t, func(t *testing.T) {
-				cfg := NewConfig(t)
-				cfg.Env.Protocol = protocol
-				n := OpenNode(t, cfg)
-				_, err := n.CreateBucket(t.Context(), "box", "me")
-				Must(t, errors.Join(err, n.SetVersioning(t.Context(), "box", true)))
-				test(t, n)
-				ResolveAll(t, n)
-				WantSound(t, n)
-			})
-		})
-	}
+// onVersionedNode runs a test on a node with a versioned bucket, and checks the store afterwards.
+func onVersionedNode(t *testing.T, test func(*testing.T, *Node)) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		Must(t, n.SetVersioning(ctx, "box", true))
+		test(t, n)
+		ResolveAll(t, n)
+		WantSound(t, n)
+	})
 }
 
 func TestPurgeIsOneCommit(t *testing.T) {
-	eachProtocol(t, func(t *testing.T, n *Node) {
+	onVersionedNode(t, func(t *testing.T, n *Node) {
 		ctx := t.Context()
 		Must(t, n.SetLocks(ctx, "box", replication.Retention{}))
 		for _, how := range Arrangements {
@@ -89,7 +82,7 @@ func TestPurgeIsOneCommit(t *testing.T) {
 }
 
 func TestRetriedPurgeIsReplayed(t *testing.T) {
-	eachProtocol(t, func(t *testing.T, n *Node) {
+	onVersionedNode(t, func(t *testing.T, n *Node) {
 		ctx, token := t.Context(), NewToken()
 		MustPut(t, n, "k", []byte("numbered"))
 		Must(t, n.SetVersioning(ctx, "box", false))
@@ -254,7 +247,7 @@ func TestOneOfTwoClientsPurgesAVersionWhileANodeFails(t *testing.T) {
 }
 
 func TestPurgeSparesAPredecessorThatIsALinkOfTheFile(t *testing.T) {
-	eachProtocol(t, func(t *testing.T, n *Node) {
+	onVersionedNode(t, func(t *testing.T, n *Node) {
 		ctx := t.Context()
 		MustPut(t, n, "k", []byte("1"))
 		first := currentVersion(t, n, "k")

@@ -1,13 +1,13 @@
 package tree_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -15,20 +15,34 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// nodeWithoutPathEpochs returns a node with the bucket "box" whose store stays as one from before protocol 18 is
+// at its first start, until the node restarts: every directory rename takes the record.
+func nodeWithoutPathEpochs(t *testing.T, cfg Config) *Node {
+	n := OpenNode(t, cfg)
+	refuseSwitch := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+		if cmd, err := namespace.DecodeCommand(entry); err == nil && cmd.BeginRename != nil && cmd.BeginRename.Local {
+			return nil, object.Errorf(object.KindNotSupported, "the test delays the switch to path epochs")
+		}
+		return n.Parts.Coord.Access.Propose(ctx, id, entry)
+	}
+	n.Parts.Coord.Hooks.Propose.Store(&refuseSwitch)
+	_, err := n.CreateBucket(t.Context(), "box", "me")
+	Must(t, err)
+	if epoch, err := n.Parts.Paths.CurrentEpoch(t.Context()); err != nil || epoch >= namespace.LocalEpoch {
+		t.Fatalf("the rename epoch is %d: %v", epoch, err)
+	}
+	return n
+}
 
 // A successor fenced a slow rename, which then released its record itself. The next rename must
 // still invalidate the paths that were resolved before it.
 func TestRenameAfterAFencedOneRejectsOldPaths(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, flags := range []replication.RenameFlags{{}, {Exchange: true}} {
-			n, err := OpenSpeaking(t, NewConfig(t), transport.MinVersion, formats.Splits.Protocol()-1)
-			Must(t, err)
-			ctx := t.Context()
-			_, err = n.CreateBucket(ctx, "box", "me")
-			Must(t, err)
+			n, ctx := nodeWithoutPathEpochs(t, NewConfig(t)), t.Context()
 			box, moved := Mkdirs(t, n), Mkdirs(t, n, "from")
 			Mkdirs(t, n, "slow")
 			Must(t, n.Rename(ctx, box, "slow", box, "to", replication.RenameFlags{}))

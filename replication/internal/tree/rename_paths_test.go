@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -21,7 +20,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -371,10 +369,7 @@ func TestCompetingMovesFormNoLoop(t *testing.T) {
 func TestUpgradedClusterFencesPathsWithoutGuards(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := NewConfig(t), t.Context()
-		n, err := OpenSpeaking(t, cfg, transport.MinVersion, formats.Splits.Protocol()-1)
-		Must(t, err)
-		_, err = n.CreateBucket(ctx, "box", "me")
-		Must(t, err)
+		n := nodeWithoutPathEpochs(t, cfg)
 		root := BoxRoot(t, n)
 		DirIn(t, n, DirIn(t, n, root, "first", 1), "b", 2)
 		MustPut(t, n, "first/b/kept", nil)
@@ -387,7 +382,6 @@ func TestUpgradedClusterFencesPathsWithoutGuards(t *testing.T) {
 		Must(t, n.Close())
 
 		n = OpenNode(t, cfg)
-		MustPut(t, n, "upgrade", nil)
 		WaitFor(t, "path epochs", func() bool {
 			epoch, err := n.Parts.Paths.CurrentEpoch(ctx)
 			return err == nil && epoch >= namespace.LocalEpoch

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -14,14 +13,13 @@ import (
 
 // The name has a directory at every instant before the rmdir takes effect.
 func TestRmdirFindsTheDirectoryThatARenamePutsInItsPlace(t *testing.T) {
-	t.Run("rename", func(t *testing.T) { raceRmdir(t, 0, api.RenameFlags{}) })
-	t.Run("exchange", func(t *testing.T) { raceRmdir(t, 0, api.RenameFlags{Exchange: true}) })
-	t.Run("open upgrade", func(t *testing.T) { raceRmdir(t, formats.AutomaticProtocol, api.RenameFlags{}) })
+	t.Run("rename", func(t *testing.T) { raceRmdir(t, api.RenameFlags{}) })
+	t.Run("exchange", func(t *testing.T) { raceRmdir(t, api.RenameFlags{Exchange: true}) })
 }
 
-func raceRmdir(t *testing.T, protocol uint64, flags api.RenameFlags) {
+func raceRmdir(t *testing.T, flags api.RenameFlags) {
 	sim.Run(t, func(t *testing.T) {
-		ctx, c := t.Context(), simcluster.Start(t, simcluster.Options{Nodes: 3, Protocol: protocol}).Client(sim.Net(t).Local, api.ClientOptions{})
+		ctx, c := t.Context(), simcluster.Start(t, simcluster.Options{Nodes: 3}).Client(sim.Net(t).Local, api.ClientOptions{})
 		b, err := c.CreateBucket(ctx, "box", "")
 		if err != nil {
 			t.Fatal(err)

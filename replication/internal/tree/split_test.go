@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -27,7 +26,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/split"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -583,16 +581,15 @@ func TestLargeDirectoryIsSplitUnderLoad(t *testing.T) {
 	})
 }
 
-// A single node of the previous protocol stores the directory. It is split without a further write,
+// A single node stores the directory. It is split without a further write,
 // once there are other nodes and its mount has gone, and again when the cluster has grown.
 func TestStoredDirectoryIsSplitAsTheClusterGrows(t *testing.T) {
 	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := MemberConfig(t, "n1"), t.Context()
 		cfg.Partitions, cfg.Env.LargeDirectory = 8, 20
-		n, err := OpenSpeaking(t, cfg, transport.MinVersion, formats.Splits.Protocol()-1)
-		Must(t, err)
-		_, err = n.CreateBucket(ctx, "box", "me")
+		n := OpenMember(t, cfg)
+		_, err := n.CreateBucket(ctx, "box", "me")
 		Must(t, err)
 		dir := Mkdirs(t, n, "dir")
 		for i := range 20 {
@@ -601,7 +598,6 @@ func TestStoredDirectoryIsSplitAsTheClusterGrows(t *testing.T) {
 		want := ListKeys(t, n, replication.ListOptions{})
 		Must(t, n.Close())
 		n = OpenMember(t, cfg)
-		MustPut(t, n, want[1], nil)
 		time.Sleep(time.Minute)
 		if AttrOf(t, n, dir).Split != nil {
 			t.Error("a single node has split a directory")

@@ -4,20 +4,40 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// removeAsBefore23 removes a key as releases before protocol 23 did. Its version is a link, although the file has
+// other names, and it gets no marker.
+func removeAsBefore23(t *testing.T, n *Node, key string, file *object.Inode) {
+	t.Helper()
+	ctx, root, mut := t.Context(), BoxRoot(t, n), txn.Mutation{InVersions: true}
+	at, err := n.Parts.Versions.Locate(ctx, root, key, versions.NameOf(n.Parts.Cluster.Versioning(root), file))
+	Must(t, err)
+	_, err = n.Parts.Dentries.WithParents(ctx, mut, &at, n.Parts.Coord.RandomPartition(), func() (*namespace.Result, error) {
+		return n.Parts.Dentries.Link(ctx, mut, file.ID, at.Dir, at.Name, txn.Resolution{}, false)
+	})
+	Must(t, err)
+	name, err := n.Parts.Paths.Locate(ctx, "box", key)
+	Must(t, err)
+	_, err = n.Parts.Dentries.Unlink(ctx, txn.Mutation{}, &name, namespace.Cond{})
+	Must(t, err)
+}
 
 func TestLinkCountLeavesOutNoncurrentVersions(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, partitions := range []int{1, 4} { // a link is one entry, or mostly a transaction
 			cfg, ctx := NewConfig(t), t.Context()
-			cfg.Partitions, cfg.Env.Protocol = partitions, formats.AutomaticProtocol // later ones save copies of such files
+			cfg.Partitions = partitions
 			n := OpenNode(t, cfg)
 			_, err := n.CreateBucket(ctx, "box", "me")
-			Must(t, errors.Join(err, n.SetVersioning(ctx, "box", true), n.Parts.Coord.Require(ctx, formats.QueuedConditions)))
+			Must(t, errors.Join(err, n.SetVersioning(ctx, "box", true)))
 			file := MustPut(t, n, "a", []byte("x")).Inode
 			version := n.VersionOf(ctx, "box", file)
 			want := func(after string, names, links uint32) {
@@ -28,8 +48,9 @@ func TestLinkCountLeavesOutNoncurrentVersions(t *testing.T) {
 				}
 			}
 			Must(t, errors.Join(n.LinkObject(ctx, "box", "a", "box", "d/b"), n.LinkObject(ctx, "box", "a", "box", "c")))
-			Must(t, n.Delete(ctx, "box", "d/b", replication.Conditions{}))
+			removeAsBefore23(t, n, "d/b", file)
 			want("a delete", 2, 3)
+			removeAsBefore23(t, n, "c", file)
 			later := MustPut(t, n, "c", []byte("y")).Inode
 			want("a replacement", 1, 3)
 			_, err = n.DeleteVersion(ctx, "box", "d/b", version)
@@ -39,7 +60,7 @@ func TestLinkCountLeavesOutNoncurrentVersions(t *testing.T) {
 			Must(t, err)
 			want("a version became current", 2, 2)
 			Must(t, errors.Join(n.Delete(ctx, "box", "a", replication.Conditions{}), n.Delete(ctx, "box", "c", replication.Conditions{})))
-			want("deleting all names", 0, 2)
+			want("deleting all names", 0, 1) // the first deletion has saved a copy
 		}
 	})
 }

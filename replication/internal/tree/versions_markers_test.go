@@ -12,7 +12,7 @@ import (
 
 // The bucket is demoted, or the disk fills, between a deletion and its marker.
 func TestDeletionSucceedsAlthoughItsMarkerIsRefused(t *testing.T) {
-	eachProtocol(t, func(t *testing.T, n *Node) {
+	onVersionedNode(t, func(t *testing.T, n *Node) {
 		ctx := t.Context()
 		MustPut(t, n, "f", []byte("1"))
 		for _, kind := range []object.Kind{object.KindReadOnly, object.KindNoSpace} {

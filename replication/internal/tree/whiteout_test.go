@@ -11,14 +11,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -155,37 +152,6 @@ func TestWhiteoutSendsWebhookEvents(t *testing.T) {
 		r.Tell(t, n, "box", nil)
 		Must(t, n.Rename(ctx, root, "from", root, "to", replication.RenameFlags{Whiteout: true}))
 		r.Wait(t, "ObjectCreated:Copy to 4", "ObjectRemoved:Delete from", "ObjectCreated:Put from 0")
-	})
-}
-
-func TestWhiteoutNeedsEveryNodeUpgraded(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		nodes := Members(t, 2, func(i int, cfg *Config) {
-			cfg.Versions = [2]uint64{transport.MinVersion, formats.Whiteouts.Protocol() - uint64(i)}
-		})
-		n, old := nodes[0], nodes[1]
-		MustChange(t, n, func(ctx context.Context) error {
-			_, err := n.CreateBucket(ctx, "box", "me")
-			return err
-		})
-		root := BoxRoot(t, n)
-		NewFile(t, n, root, "from", "text")
-		rename := func(ctx context.Context) error {
-			return n.Rename(ctx, root, "from", root, "to", replication.RenameFlags{Whiteout: true})
-		}
-		assert.Kind(t, Resend(t.Context(), NewToken(), rename), object.KindNotSupported)
-		WantNames(t, n, root, map[string]string{"from": "text1", "to": "-"})
-
-		Must(t, old.Close())
-		cfg := old.Config
-		cfg.Versions = n.Config.Versions
-		OpenMember(t, cfg)
-		WaitFor(t, "the node's versions to be on record", func() bool { return n.Parts.Cluster.State().AllSpeak(formats.Whiteouts.Protocol()) })
-		MustChange(t, n, rename)
-		WantNames(t, n, root, map[string]string{"from": "w", "to": "text1"})
-		if id, err := datadir.ReadIdentity(n.Config.FS, n.Config.MetadataPath); err != nil || id.Version < 13 {
-			t.Errorf("the directory format is %+v: %v", id, err)
-		}
 	})
 }
 

@@ -37,7 +37,6 @@ type Node interface {
 	SetQuota(ctx context.Context, bucket string, q replication.Quota) (replication.Bucket, error)
 	SetScheme(ctx context.Context, bucket string, scheme object.Scheme) (replication.Bucket, error)
 	SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error
-	Upgraded(ctx context.Context) bool
 	Webhook(root object.InodeID) *replication.Webhook
 }
 

@@ -45,7 +45,6 @@ func (d *dryRun) SetEncryption(_ context.Context, _ string, on bool) error {
 }
 
 func (d *dryRun) SetLocks(context.Context, string, control.Retention) error {
-	d.planned.ObjectLock = true
 	return nil
 }
 

@@ -225,7 +225,7 @@ func (s *Service) putPolicy(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := policy.CheckNew(raw, b.Name, b.Xattrs, func() bool { return s.Node.Upgraded(ctx) }); err != nil {
+	if err := policy.CheckNew(raw, b.Name, b.Xattrs); err != nil {
 		return err
 	}
 	if err := s.Guard.Authority.AllowPolicy(ctx, rest.Caller(c), b.Owner, raw); err != nil {

@@ -104,7 +104,7 @@ func isFault(p replication.Problem) bool { return p.Kind != replication.ProblemS
 // resultOf groups a report's problems by kind.
 func resultOf(node string, r *replication.CheckReport) api.CheckResult {
 	out := api.CheckResult{Node: node, OK: !slices.ContainsFunc(r.Problems, isFault), Inodes: r.Inodes, Dentries: r.Dentries, Extents: r.Extents, Chunks: r.Chunks,
-		Open: r.Open, Garbage: r.Garbage, Findings: []api.Finding{}, Truncated: len(r.Unlisted) > 0, Replicas: r.Replicas, Uncompared: r.Uncompared,
+		Open: r.Open, Garbage: r.Garbage, Findings: []api.Finding{}, Truncated: len(r.Unlisted) > 0, Replicas: r.Replicas,
 		AllHeaders: r.Headers == r.Chunks, NamesOnly: r.Chunks - r.Headers}
 	for _, kind := range replication.ProblemKinds() {
 		f := finding(kind)

@@ -47,8 +47,8 @@ func TestEveryProblemHasAKindAndAdvice(t *testing.T) {
 
 func TestResultCountsTheReplicas(t *testing.T) {
 	t.Parallel()
-	r := resultOf("n1", &replication.CheckReport{Replicas: 8, Uncompared: []string{"node n3 is old"}})
-	if !r.OK || r.Replicas != 8 || len(r.Uncompared) != 1 {
+	r := resultOf("n1", &replication.CheckReport{Replicas: 8})
+	if !r.OK || r.Replicas != 8 {
 		t.Errorf("%+v", r)
 	}
 }

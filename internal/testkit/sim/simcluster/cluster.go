@@ -3,6 +3,7 @@
 package simcluster
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -28,8 +29,10 @@ type Options struct {
 	// Configure changes the configuration of each node.
 	Configure func(*replication.Config)
 	// Env changes the environment of a node's process, at each start.
-	Env    func(*inject.Env)
-	Server server.Options
+	Env func(*inject.Env)
+	// Context returns the context in which a node is opened, which can carry test hooks.
+	Context func(context.Context) context.Context
+	Server  server.Options
 	// S3 makes each node serve the S3 gateway and apply lifecycle rules.
 	S3 bool
 	// Protocol is the first value of each Node.Protocol.

@@ -126,6 +126,9 @@ func (n *Node) Start() {
 	c.must(err)
 	var ctx context.Context
 	ctx, r.cancel = context.WithCancel(context.Background())
+	if c.options.Context != nil {
+		ctx = c.options.Context(ctx)
+	}
 	r.serving.Go(func() { _ = r.server.Serve(listener) }) // fails when the process is killed
 	r.serving.Go(func() {
 		defer close(r.opened)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -46,7 +45,7 @@ func Configuration(ctx context.Context, co *txn.Coordinator, res *paths.Resolver
 	}
 	e.Origin = clusterconfig.Origin{Cluster: fmt.Sprintf("%x", e.state.Cluster[:]), Generation: e.users.Generation,
 		Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{},
-		Remembers: e.state.Floor.Has(formats.Standby), Disabled: map[string]clusterconfig.DisabledUser{}, Held: map[string][]string{},
+		Remembers: true, Disabled: map[string]clusterconfig.DisabledUser{}, Held: map[string][]string{},
 		Closed: map[string]bool{}, FormerProviders: e.users.FormerProviders()}
 	if err := res.EachBucket(ctx, e.addBucket); err != nil {
 		return nil, err

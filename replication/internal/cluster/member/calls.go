@@ -51,7 +51,7 @@ const (
 
 	MethodSeal    uint16 = 0xc0 // upgrade: make the previous release refuse the node's directories
 	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come
-	MethodDigest  uint16 = 0xc2 // check: hash that state
+	// 0xc2 is retired.
 
 	MethodCheckWork   uint16 = 0xc8 // check: start or poll a part of another node's check
 	MethodCheckStatus uint16 = 0xc9 // check: describe or await the checks that a node runs
@@ -70,7 +70,7 @@ var MethodNames = map[uint16]string{
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load", MethodProbe: "Probe",
 	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",
-	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
+	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture",
 	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles", MethodJobs: "Jobs",
 	MethodRecentChunks: "RecentChunks", MethodHasChunks: "HasChunks",
 	MethodCheckWork: "CheckWork", MethodCheckStatus: "CheckStatus",

@@ -26,13 +26,11 @@ const (
 	maxCaptures = 256
 	// captureTimeout bounds the request to capture, which does no I/O.
 	captureTimeout = 10 * time.Second
-	// oldDigestTimeout bounds the hashing on a node of 0.4.0, which shows no progress.
-	oldDigestTimeout = 5 * time.Minute
 	// hashStep is how many records are hashed between two notes of progress.
 	hashStep = 1024
 )
 
-// marker names one comparison of a partition. It is the request of MethodCapture and MethodDigest.
+// marker names one comparison of a partition. It is the request of MethodCapture.
 type marker struct {
 	Partition object.PartitionID `cbor:"1,keyasint"`
 	ID        object.ContentID   `cbor:"2,keyasint"`
@@ -83,7 +81,6 @@ func (t *captureTable) take(m marker) *pendingCapture {
 // HandleCalls registers the handlers for calls from other nodes.
 func (svc *Service) HandleCalls() {
 	svc.Cluster.Net.HandleCall(member.MethodCapture, handler(svc.capture))
-	svc.Cluster.Net.HandleCall(member.MethodDigest, handler(svc.digest))
 }
 
 func handler[Req, Resp any](serve func(context.Context, Req) (Resp, error)) transport.Handler {
@@ -164,11 +161,6 @@ func (svc *Service) encodedDigest(ctx context.Context, m marker) ([]byte, error)
 // awaitDigest has a node hash what it has captured, for as long as that makes progress.
 func (svc *Service) awaitDigest(ctx context.Context, node string, m marker) (d digest, _ error) {
 	result, err := svc.awaitWork(ctx, node, workRequest{Key: workKey{Partition: m.Partition, Marker: m.ID}})
-	if object.IsKind(err, object.KindNotSupported) {
-		ctx, cancel := context.WithTimeout(ctx, oldDigestTimeout)
-		defer cancel()
-		return member.Call[digest](ctx, svc.Cluster, node, member.MethodDigest, m)
-	}
 	if err == nil {
 		err = decode(result.Data, &d) // at most 256 sums, which fit in the first slice
 	}

@@ -4,13 +4,10 @@ import (
 	"context"
 	"slices"
 	"sync"
-
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // measureNodes has every node read its chunk directories, so that its lists show the files that came
-// or went behind its back. Another node that fails to is not checked. A node of 0.4.0 needs no
-// request, since it reads its directories for every list.
+// or went behind its back. Another node that fails to is not checked.
 func (svc *Service) measureNodes(ctx context.Context, c *checker) error {
 	nodes := slices.DeleteFunc(append(svc.Cluster.Others(), c.self), func(node string) bool { return c.Measured[node] })
 	errs := make([]error, len(nodes))
@@ -38,9 +35,7 @@ func (svc *Service) measure(ctx context.Context, c *checker, node string) (err e
 		return svc.Store.Measure(ctx)
 	}
 	c.persist(ctx, func() bool {
-		if _, err = svc.awaitWork(ctx, node, workRequest{Key: workKey{Pass: c.Hash.Seed}}); object.IsKind(err, object.KindNotSupported) {
-			err = nil
-		}
+		_, err = svc.awaitWork(ctx, node, workRequest{Key: workKey{Pass: c.Hash.Seed}})
 		return err == nil || c.store.isGone(node)
 	})
 	return err

@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -38,7 +37,6 @@ type comparison struct {
 type skippedNode struct {
 	Replicas int
 	Cause    string
-	TooOld   bool // it runs an earlier release
 }
 
 // compareReplicas adds to c's report which replicas differ, and which were not compared.
@@ -55,12 +53,8 @@ func (svc *Service) compareReplicas(ctx context.Context, c *checker) error {
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(c.Skipped)) {
-		if skip := c.Skipped[node]; skip.TooOld {
-			c.Report.Uncompared = append(c.Report.Uncompared, fmt.Sprintf("node %s runs a release before %s, so its %d replicas were not compared",
-				node, formats.Revisions.Release(), skip.Replicas))
-		} else {
-			c.addProblem(ProblemUnchecked, "%d replicas on node %s were not compared (%s)", skip.Replicas, node, skip.Cause)
-		}
+		skip := c.Skipped[node]
+		c.addProblem(ProblemUnchecked, "%d replicas on node %s were not compared (%s)", skip.Replicas, node, skip.Cause)
 	}
 	return nil
 }
@@ -175,7 +169,7 @@ func (run *comparison) record(id object.PartitionID, digests map[string]digest, 
 			continue
 		}
 		if err := failures[node]; skipped[node] == nil && err != nil {
-			skipped[node] = &skippedNode{Cause: err.Error(), TooOld: object.IsKind(err, object.KindNotSupported)}
+			skipped[node] = &skippedNode{Cause: err.Error()}
 		}
 		if skip := skipped[node]; skip != nil {
 			skip.Replicas++

@@ -76,8 +76,6 @@ type Report struct {
 	Open, Garbage int
 	// Replicas counts the replicas that were compared with others of their partition.
 	Replicas int
-	// Uncompared has a sentence for each node whose release cannot compare replicas.
-	Uncompared []string
 	// Damaged names up to MaxProblems files with data of which too few copies or shards are left.
 	Damaged []string
 	// Problems lists at most MaxProblems of each kind, sorted by kind and text.

@@ -174,7 +174,7 @@ func (l *leaders) leader(p object.PartitionID) string {
 func (l *leaders) survey(ctx context.Context, node string, req workRequest, use func(*findings)) error {
 	first, err := l.svc.awaitWork(ctx, node, req)
 	if err != nil {
-		if ctx.Err() == nil && !object.IsKind(err, object.KindNotSupported) {
+		if ctx.Err() == nil {
 			l.svc.Log.Info("a node failed to survey a partition for a check", "peer", node, "partition", req.Key.Partition, "err", err)
 		}
 		return err

@@ -193,7 +193,7 @@ func (svc *Service) Cancel(ctx context.Context) (Status, error) {
 	return Status{}, object.Errorf(object.KindNotFound, "no check is running")
 }
 
-// searchOthers returns the checks of the other nodes. One that does not respond, or runs 0.4.0, has none.
+// searchOthers returns the checks of the other nodes. One that does not respond has none.
 func (svc *Service) searchOthers(ctx context.Context) []known {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
@@ -215,8 +215,8 @@ func (svc *Service) request(ctx context.Context, node string, req statusRequest)
 	var resp statusResponse
 	if node == svc.Cluster.NodeID {
 		resp, err = svc.serveStatus(ctx, req)
-	} else if resp, err = poll[statusResponse](ctx, svc.Cluster, node, member.MethodCheckStatus, req); object.IsKind(err, object.KindNotSupported) {
-		err = errUnknown(req.ID) // it has returned to 0.4.0
+	} else {
+		resp, err = poll[statusResponse](ctx, svc.Cluster, node, member.MethodCheckStatus, req)
 	}
 	if err == nil {
 		err = decode(resp.Checks, &k)

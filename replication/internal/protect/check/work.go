@@ -185,8 +185,7 @@ func (svc *Service) serveWork(ctx context.Context, req workRequest) (resp workRe
 	return resp, err
 }
 
-// awaitWork has a node do work, and returns the first part of the result. A node of 0.4.0 fails with
-// KindNotSupported.
+// awaitWork has a node do work, and returns the first part of the result.
 func (svc *Service) awaitWork(ctx context.Context, node string, req workRequest) (_ slice, err error) {
 	for {
 		var resp workResponse
@@ -210,7 +209,7 @@ func poll[Resp any](ctx context.Context, self *member.Member, node string, metho
 	return member.Call[Resp](ctx, self, node, method, req)
 }
 
-// HandleWork registers the handlers for the calls that 0.4.0 lacks.
+// HandleWork registers the handlers for the work and the status of other nodes' checks.
 func (svc *Service) HandleWork() {
 	svc.Cluster.Net.HandleCall(member.MethodCheckWork, handler(svc.serveWork))
 	svc.Cluster.Net.HandleCall(member.MethodCheckStatus, handler(svc.serveStatus))

@@ -3,11 +3,9 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -31,16 +29,13 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 		err = mayAdd(m, s)
 	}
 	if err == nil {
-		err = svc.Coord.Require(ctx, formats.Mirrors)
-	}
-	if err == nil {
-		err = svc.checkHistory(ctx, s.History, s.NoHistory, sendsHistory(m))
+		err = checkHistory(s.History, s.NoHistory, sendsHistory(m))
 	}
 	if err != nil {
 		return api.Mirror{}, err
 	}
 	set := func(m *record) {
-		m.History = s.History || sendsHistory(m) || m.State == 0 && !s.NoHistory && svc.Cluster.Uses(formats.History)
+		m.History = s.History || sendsHistory(m) || m.State == 0 && !s.NoHistory
 		m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted = s.Remote, s.RemoteBucket, s.Rate, s.AllowUnencrypted
 		m.OfSite, m.Origin, m.AtSource, m.Target = false, "", namespace.MirrorAtSource{}, namespace.SiteTarget{}
 		m.Every = time.Duration(s.EverySeconds * float64(time.Second))
@@ -64,13 +59,10 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 	return svc.describe(m, new(namespace.Site)), err
 }
 
-// checkHistory refuses to turn history on during an upgrade, and off for a mirror that has it.
-func (svc *Service) checkHistory(ctx context.Context, on, off, has bool) error {
-	switch {
-	case off && (on || has):
+// checkHistory refuses to turn history off for a mirror that has it.
+func checkHistory(on, off, has bool) error {
+	if off && (on || has) {
 		return object.Errorf(object.KindInvalid, "a mirror that carries history cannot do without it: remove the mirror, and add a new one")
-	case on:
-		return svc.Coord.Require(ctx, formats.History)
 	}
 	return nil
 }
@@ -78,19 +70,17 @@ func (svc *Service) checkHistory(ctx context.Context, on, off, has bool) error {
 // mostRetentionDays keeps the end of a retention within what a lock can store.
 const mostRetentionDays = 200 * 365
 
-func (svc *Service) checkMaxRetention(ctx context.Context, days int32) error {
+func checkMaxRetention(days int32) error {
 	if days < 0 || days > mostRetentionDays {
 		return object.Errorf(object.KindInvalid, "a target bounds retention to between 1 and %d days, or with 0 to its default", mostRetentionDays)
-	} else if days == 0 {
-		return nil
 	}
-	return svc.Coord.Require(ctx, formats.History)
+	return nil
 }
 
 // Limit sets for how many days ahead a source may lock versions in a bucket, while that is its target.
 func (svc *Service) Limit(ctx context.Context, bucket string, l api.MirrorLimits) (api.Mirror, error) {
 	m, err := svc.open(ctx, bucket)
-	if err = cmp.Or(err, svc.checkMaxRetention(ctx, l.MaxRetentionDays)); err != nil {
+	if err = cmp.Or(err, checkMaxRetention(l.MaxRetentionDays)); err != nil {
 		return api.Mirror{}, err
 	}
 	err = svc.update(ctx, m, func(m *record) error {
@@ -145,45 +135,10 @@ func (svc *Service) attachTarget(ctx context.Context, m *record) error {
 	if attach.Encrypted, err = p.mustEncrypt(svc.Cluster.Encrypts(m.Bucket)); err != nil {
 		return err
 	}
-	if !m.Base.ID.IsZero() {
-		err = checkOlderTarget(ctx, p)
-	}
-	if err == nil {
-		_, err = p.call(ctx, request{Attach: attach})
-	}
-	if err != nil {
+	if _, err := p.call(ctx, request{Attach: attach}); err != nil {
 		return refusedBy(m.Remote, err)
 	}
 	return nil
-}
-
-// checkOlderTarget refuses a demoted source that would lose its versions or SSE-C objects to a transfer,
-// unless a user's snapshot has them.
-func checkOlderTarget(ctx context.Context, p *peer) error {
-	target, err := p.call(ctx, request{})
-	switch {
-	case err != nil && !isRefusal(err):
-		return err
-	case err != nil, target.Promoted: // the attachment is refused too, and says why
-		return nil
-	case target.Settles:
-		return nil
-	}
-	status, err := p.client.Mirror(ctx, p.bucket)
-	if err != nil {
-		return err
-	}
-	b, err := p.client.Bucket(ctx, p.bucket)
-	if err != nil || status.LeftOut.CustomerKeyObjects == 0 && b.Versioning == "" {
-		return err
-	}
-	list, err := p.client.Snapshots(ctx, p.bucket, false)
-	base := slices.IndexFunc(list, func(s api.Snapshot) bool { return s.Name == status.Snapshot })
-	if err != nil || base >= 0 && slices.ContainsFunc(list, func(s api.Snapshot) bool { return s.ID == list[base].ID && !s.Mirror && !s.Scheduled }) {
-		return err
-	}
-	return object.Errorf(object.KindVersion, "bucket %s has versions or SSE-C objects, and its cluster runs 0.3.0, which would destroy those that a point displaces: "+
-		"upgrade that cluster, or first keep them there with \"bucketdb snapshot create %[1]s\"", p.bucket)
 }
 
 // change applies a change to the record of a bucket that has a mirror.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"maps"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -139,7 +138,7 @@ func (svc *Service) followPromoted(ctx context.Context, m *record) error {
 	if err == nil {
 		changed, err = differs(ctx, base, c)
 	}
-	if err == nil && svc.Cluster.Uses(formats.History) {
+	if err == nil {
 		local, err = svc.newLockKeeper(m).keepUnsent(ctx, now)
 		changed = changed || local > 0
 	}

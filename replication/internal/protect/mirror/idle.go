@@ -100,7 +100,7 @@ func (r *siteRound) confirm(ctx context.Context, tracked *trackedCuts) error {
 	for _, m := range r.records {
 		c := r.out.Confirmed[m.Base.SnapshotID]
 		if c.Idle = !bases[m.Bucket].IsZero(); c.Idle && err == nil {
-			if _, differs := r.target.Unconfirmed[m.Bucket]; differs || r.target.History && owesHistory(&m) {
+			if _, differs := r.target.Unconfirmed[m.Bucket]; differs || owesHistory(&m) {
 				c.Idle = false
 			} else {
 				c.At = at

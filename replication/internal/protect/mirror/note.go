@@ -13,7 +13,7 @@ import (
 // attrNote is the setting of a bucket's root that has its note.
 const attrNote = namespace.SettingsXattr + "mirror"
 
-// note is what a target remembers beside its record, from which a node of 0.3.0 would drop new fields.
+// note is what a target remembers beside its record.
 type note struct {
 	// Demoted has each partition's log index from when the bucket last stopped being a source.
 	Demoted []uint64 `json:"demoted_at,omitempty"`

@@ -18,7 +18,7 @@ func (n *note) owns(file *object.Inode) bool {
 	return n.Restored != 0 && file.LastModified() <= n.Restored
 }
 
-// ownsVersion reports whether only this site has a noncurrent version. Before formats.History, those that
+// ownsVersion reports whether only this site has a noncurrent version. Before protocol 24, those that
 // were saved since the demotion got no mark.
 func (n *note) ownsVersion(file *object.Inode) bool {
 	return file.Local || n.Demoted != nil && !n.Sent && (n.owns(file) || !file.Imported)

@@ -97,9 +97,13 @@ func (p *peer) call(ctx context.Context, req request) (*response, error) {
 	switch kind := object.KindOf(err); {
 	case err == nil:
 		progress.Note(ctx)
-		return decode[response](p.codec, answer)
+		target, err := decode[response](p.codec, answer)
+		if err == nil && !target.History {
+			return nil, errTooOld("target")
+		}
+		return target, err
 	case kind == object.KindNotSupported:
-		return nil, object.Errorf(object.KindVersion, "the target runs a version of BucketDB without mirrors: upgrade it: %v", err)
+		return nil, errTooOld("target")
 	case kind == object.KindPermission && p.ofSite:
 		return nil, object.Errorf(kind, "the target no longer takes bucket %s from this site: \"bucketdb mirror status\" there shows what it accepts", p.bucket)
 	case kind == object.KindPermission:

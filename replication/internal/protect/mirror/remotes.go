@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/era"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -32,9 +31,6 @@ var validRemote = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 func (svc *Service) SetRemote(ctx context.Context, mut txn.Mutation, name string, in api.NewRemote) error {
 	r := namespace.Remote{Name: name, Endpoints: in.Endpoints, AccessKey: in.AccessKey, SecretKey: in.SecretKey, CA: in.CA}
 	if err := checkRemote(&r); err != nil {
-		return err
-	}
-	if err := svc.Coord.Require(ctx, formats.Mirrors); err != nil {
 		return err
 	}
 	client, err := svc.connect(r, probeFor)
@@ -109,7 +105,7 @@ func refusedBy(remote string, err error) error {
 
 // RemoveRemote removes a remote that no mirror uses.
 func (svc *Service) RemoveRemote(ctx context.Context, mut txn.Mutation, name string) error {
-	if !svc.Cluster.Uses(formats.Mirrors) || name == "" { // an older node must not get the entry
+	if name == "" { // its entry would have no operation
 		if _, err := svc.remote(ctx, name); err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -89,11 +88,11 @@ func (svc *Service) rollBack(ctx context.Context, m *record) error {
 	if next == namespace.MirrorReceiving || !m.Base.ID.IsZero() { // a mirror that is removed leaves a part of its first copy
 		err = svc.Snapshots.RollBack(ctx, svc.base(m))
 	}
-	if err == nil && svc.Cluster.Uses(formats.History) {
+	if err == nil {
 		err = svc.newLockKeeper(m).rollBackHistory(ctx, m.Next.ID.IsZero())
-		if err == nil {
-			err = svc.rejoinVersions(ctx, m)
-		}
+	}
+	if err == nil {
+		err = svc.rejoinVersions(ctx, m)
 	}
 	if err == nil {
 		err = svc.markRestored(ctx, m)

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/access"
@@ -90,9 +89,9 @@ func (svc *Service) Task() jobs.Task {
 	}}
 }
 
-// isAssigned reports whether this node does the work of a record. A control leader of 0.3.0 does all.
+// isAssigned reports whether this node does the work of a record.
 func (svc *Service) isAssigned(m *record) bool {
-	if (m.State == namespace.MirrorSending || m.State == namespace.MirrorDemoting) && svc.Cluster.Uses(formats.Sites) {
+	if m.State == namespace.MirrorSending || m.State == namespace.MirrorDemoting {
 		return svc.Coord.Leads(m.Bucket)
 	}
 	return svc.Coord.LeadsControl()

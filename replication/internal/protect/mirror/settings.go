@@ -3,7 +3,6 @@ package mirror
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -14,11 +13,7 @@ import (
 // checkTargetSettings refuses a target whose settings rule a transfer out.
 func (svc *Service) checkTargetSettings(ctx context.Context, m *record, mustEncrypt bool) error {
 	err := svc.Coord.ConfirmSettings(ctx)
-	switch locks, _ := svc.Cluster.ObjectLockOf(m.Bucket); {
-	case err != nil:
-	case locks && !svc.Cluster.Uses(formats.History):
-		return object.Errorf(object.KindInvalid, "bucket %s has object lock, so it can be a target only once the upgrade of its cluster is finished", m.Name)
-	case mustEncrypt && !svc.Cluster.Encrypts(m.Bucket):
+	if err == nil && mustEncrypt && !svc.Cluster.Encrypts(m.Bucket) {
 		return object.Errorf(object.KindInvalid,
 			"the source is encrypted, but its target %s is not: turn the target's encryption on, or pass --allow-unencrypted", m.Name)
 	}
@@ -39,19 +34,6 @@ func (svc *Service) asTarget(ctx context.Context, bucket string) (*record, error
 		return nil, err
 	}
 	return m, nil
-}
-
-// CheckObjectLock fails if turning object lock on would stop a mirror.
-func (svc *Service) CheckObjectLock(ctx context.Context, bucket string) error {
-	m, err := svc.asTarget(ctx, bucket)
-	if m == nil {
-		return err
-	}
-	if locks, _ := svc.Cluster.ObjectLockOf(m.Bucket); locks || svc.Cluster.Uses(formats.History) {
-		return nil
-	}
-	return object.Errorf(object.KindInvalid,
-		"bucket %s is the target of a mirror, which object lock would stop until the upgrade of its cluster is finished", m.Name)
 }
 
 // CheckEncryptionOff fails if turning encryption off would stop a mirror.

@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
@@ -100,7 +99,7 @@ func (svc *Service) seal(ctx context.Context, m *record) error {
 	point, generation := m.Next.ID, m.Generation
 	inState := whileIn(m, func(m *record) { m.Next.Sealed = cmp.Or(m.Next.Sealed, generation) })
 	return svc.updateFenced(ctx, m, func(m *record) error {
-		if nextOf(m) != point || !svc.Cluster.Uses(formats.History) {
+		if nextOf(m) != point {
 			return namespace.Superseded().Err()
 		}
 		return inState(m)
@@ -180,7 +179,7 @@ func (s *settler) findDemotion(ctx context.Context) (err error) {
 		return nil
 	}
 	s.note, err = s.readNote(ctx, s.m)
-	if err == nil && s.note.Demoted == nil && s.m.Base.LeftOut.Versions > 0 && !s.m.Base.History { // 0.3.0 has demoted it
+	if err == nil && s.note.Demoted == nil && s.m.Base.LeftOut.Versions > 0 && !s.m.Base.History { // 0.3.0 demoted it, and stored no note
 		if err = s.markOwn(ctx, s.m); err == nil {
 			s.note, err = s.readNote(ctx, s.m)
 		}

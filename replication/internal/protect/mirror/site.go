@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -48,8 +47,8 @@ func (svc *Service) updateSite(ctx context.Context, mut txn.Mutation, change fun
 
 // ChangeSite makes an administrator's change. The control leader then does the work.
 func (svc *Service) ChangeSite(ctx context.Context, mut txn.Mutation, c api.SiteChange) error {
-	err := svc.Coord.Require(ctx, formats.Sites)
-	if err == nil && c.Key != "" {
+	var err error
+	if c.Key != "" {
 		err = clusterconfig.CheckPublicKey(c.Key)
 	}
 	if err == nil && c.Mirror != nil {
@@ -71,10 +70,8 @@ func (svc *Service) ChangeSite(ctx context.Context, mut txn.Mutation, c api.Site
 	if err != nil {
 		return err
 	}
-	var standby uint64
 	err = svc.updateSite(ctx, mut, func(put *namespace.PutSite) error {
 		s := &put.Site
-		defer func() { standby = s.Standby() }()
 		if old := s.Inbound; terms != nil && old != nil {
 			terms.Promoted, terms.Promotion, terms.Confirmed = old.Promoted, old.Promotion, old.Confirmed
 		}
@@ -84,17 +81,13 @@ func (svc *Service) ChangeSite(ctx context.Context, mut txn.Mutation, c api.Site
 		if c.Mirror != nil && s.Outbound == nil && s.Inbound == nil && s.StandsBy() { // it has left the other site
 			s.Tenures = append(s.Tenures, namespace.Tenure{From: users.Generation + 1})
 		}
-		return cmp.Or(svc.setOutbound(s, c.Mirror), takeStep(s, c.Step, users.Generation+1))
+		return cmp.Or(setOutbound(s, c.Mirror), takeStep(s, c.Step, users.Generation+1))
 	})
 	if err != nil {
 		return err
 	}
-	users, err = svc.Users.UsersNow(ctx) // there may be guests now, or no longer
-	if err != nil || users.Standby == standby {
-		return err
-	}
-	// Before formats.Standby, the entry does not always have the nodes read the users again.
-	return svc.Users.SetLimits(ctx, txn.Mutation{}, control.SetLimits{User: control.AllUsers})
+	_, err = svc.Users.UsersNow(ctx) // there may be guests now, or no longer
+	return err
 }
 
 // FollowRename has the terms follow the accepted user, before that gets a new name. Afterwards another
@@ -105,7 +98,7 @@ func (svc *Service) FollowRename(ctx context.Context, user, newName string) erro
 		return err
 	}
 	users, err := svc.users(ctx)
-	if err = cmp.Or(err, svc.Coord.Require(ctx, formats.Standby), control.CheckUserName(newName)); err != nil {
+	if err = cmp.Or(err, control.CheckUserName(newName)); err != nil {
 		return err
 	}
 	if users.ByName[newName] != nil {
@@ -134,7 +127,7 @@ func (svc *Service) checkOutbound(ctx context.Context, in *api.SiteMirror) error
 		return err
 	}
 	if in.Key != "" {
-		if err := cmp.Or(svc.Coord.Require(ctx, formats.Standby), clusterconfig.CheckPublicKey(in.Key)); err != nil {
+		if err := clusterconfig.CheckPublicKey(in.Key); err != nil {
 			return err
 		}
 	}
@@ -148,7 +141,7 @@ func (svc *Service) checkOutbound(ctx context.Context, in *api.SiteMirror) error
 		}
 	}
 	s, err := svc.site(ctx)
-	if err = cmp.Or(err, svc.checkHistory(ctx, in.History, in.NoHistory, s.Outbound != nil && s.Outbound.History)); err != nil || s.Outbound != nil {
+	if err = cmp.Or(err, checkHistory(in.History, in.NoHistory, s.Outbound != nil && s.Outbound.History)); err != nil || s.Outbound != nil {
 		return err
 	}
 	p, err := svc.dial(ctx, &record{Remote: in.Remote}, probeFor)
@@ -166,14 +159,14 @@ func (svc *Service) checkOutbound(ctx context.Context, in *api.SiteMirror) error
 	return nil
 }
 
-func (svc *Service) setOutbound(s *namespace.Site, in *api.SiteMirror) error {
+func setOutbound(s *namespace.Site, in *api.SiteMirror) error {
 	switch {
 	case in == nil:
 		return nil
 	case s.Key == "":
 		return object.Errorf(object.KindInvalid, "the cluster has no key to seal its configuration with: name a new or an existing one with --key-file")
 	case s.Outbound == nil:
-		s.Outbound = &namespace.Outbound{Remote: in.Remote, History: !in.NoHistory && svc.Cluster.Uses(formats.History)}
+		s.Outbound = &namespace.Outbound{Remote: in.Remote, History: !in.NoHistory}
 	case s.Outbound.Remote != in.Remote:
 		return object.Errorf(object.KindExists, "all buckets are mirrored to %s already: \"bucketdb mirror rm '*'\" ends that", s.Outbound.Remote)
 	}
@@ -210,7 +203,7 @@ func (svc *Service) prepareInbound(ctx context.Context, t *api.SiteTerms) (*name
 	default:
 		in.Scheme = svc.Cluster.State().Settings.Scheme
 	}
-	if err = cmp.Or(err, bucketsettings.CheckSchedule(t.Schedule), svc.checkMaxRetention(ctx, t.MaxRetentionDays)); err == nil {
+	if err = cmp.Or(err, bucketsettings.CheckSchedule(t.Schedule), checkMaxRetention(t.MaxRetentionDays)); err == nil {
 		err = svc.Buckets.EnsurePlacement(ctx, in.Scheme)
 	}
 	if err != nil {

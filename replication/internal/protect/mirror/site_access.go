@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -90,7 +89,7 @@ func (svc *Service) closeIfOutdated(ctx context.Context, bucket string) error {
 	if err != nil || !site.StandsBy() || !otherHasServed {
 		return err
 	}
-	if err := cmp.Or(svc.closeTarget(ctx, m), svc.stopLifecycle(ctx, m)); err != nil || site.Standby() == 0 || !svc.Cluster.Uses(formats.Standby) {
+	if err := cmp.Or(svc.closeTarget(ctx, m), svc.stopLifecycle(ctx, m)); err != nil || site.Standby() == 0 {
 		return err
 	}
 	return svc.updateSite(ctx, txn.Mutation{}, func(put *namespace.PutSite) error {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -45,9 +44,7 @@ func withSuffix(name, suffix string) string {
 }
 
 // mayRename reports whether a bucket follows the other site, or is about to.
-func (svc *Service) mayRename(m *record) bool {
-	return m.OfSite && m.State == namespace.MirrorReceiving && svc.Cluster.Uses(formats.Standby)
-}
+func mayRename(m *record) bool { return m.OfSite && m.State == namespace.MirrorReceiving }
 
 // retireDeleted retires the targets whose sources a confirmation does not list.
 func (in *intake) retireDeleted(ctx context.Context, req *confirmRequest) error {
@@ -57,7 +54,7 @@ func (in *intake) retireDeleted(ctx context.Context, req *confirmRequest) error 
 	}
 	// A target that awaits its first offer from this source is known only by its name. The list has that
 	// only for the buckets that are not being sent, so all those must have their targets.
-	complete := req.Complete && !in.sends && count(in.records, func(m *record) bool { return live[m.Origin] }) >= int64(len(req.Bases))
+	complete := !in.sends && count(in.records, func(m *record) bool { return live[m.Origin] }) >= int64(len(req.Bases))
 	for bucket, name := range req.Unsent {
 		live[originOf(in.cluster, bucket)], unsent[name] = true, true
 	}
@@ -68,7 +65,7 @@ func (in *intake) retireDeleted(ctx context.Context, req *confirmRequest) error 
 		if path.Dir(m.Origin) != path.Dir(originOf(in.cluster, 0)) { // it was demoted, or its source's cluster was recovered
 			deleted = complete && !unsent[sourceNameOf(m)]
 		}
-		if deleted && in.mayRename(m) && !m.Target.Deleted {
+		if deleted && mayRename(m) && !m.Target.Deleted {
 			if err := in.retire(ctx, m); err != nil {
 				return err
 			}
@@ -88,7 +85,7 @@ func (svc *Service) takesName(ctx context.Context, m *record, name string) (bool
 	switch {
 	case m == nil || m.Target.Deleted:
 		return true, nil
-	case !svc.mayRename(m) || m.Name == name:
+	case !mayRename(m) || m.Name == name:
 		return false, nil
 	}
 	return svc.isCopy(ctx, m)
@@ -98,7 +95,7 @@ func (svc *Service) takesName(ctx context.Context, m *record, name string) (bool
 // the holder's source was deleted, unless the holder has that name only in place of its own.
 func (svc *Service) displace(ctx context.Context, holder *record) error {
 	switch {
-	case !svc.mayRename(holder):
+	case !mayRename(holder):
 		return nil
 	case holder.Target.Deleted || sourceNameOf(holder) == holder.Name:
 		return svc.retire(ctx, holder)
@@ -141,7 +138,7 @@ func (svc *Service) retire(ctx context.Context, m *record) error {
 
 // giveName gives a target its source's name if that is free, and revives it if it was retired.
 func (svc *Service) giveName(ctx context.Context, m *record, name string) error {
-	if takes, err := svc.takesName(ctx, m, name); !takes || !svc.mayRename(m) {
+	if takes, err := svc.takesName(ctx, m, name); !takes || !mayRename(m) {
 		return err
 	}
 	if _, err := svc.Paths.Bucket(ctx, name); !m.Target.Deleted && !object.IsKind(err, object.KindBucketNotFound) {
@@ -190,14 +187,14 @@ func whileNamed(m *record, change func(*record)) func(*record) error {
 // nameTarget gives a target the name that a promotion has found in its configuration.
 func (svc *Service) nameTarget(ctx context.Context, n api.TargetName) error {
 	site, records, err := svc.readAll(ctx)
-	if err = cmp.Or(err, svc.Coord.Require(ctx, formats.Standby)); err != nil {
+	if err != nil {
 		return err
 	}
 	if !site.IsPromoted() {
 		return object.Errorf(object.KindInvalid, "targets are renamed only in a promotion")
 	}
 	i := slices.IndexFunc(records, func(m record) bool { return m.Bucket == object.InodeID(n.Root) })
-	if i < 0 || !svc.mayRename(&records[i]) {
+	if i < 0 || !mayRename(&records[i]) {
 		return nil // it has been promoted, and keeps its name
 	}
 	m := &records[i]

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/keep"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
@@ -70,7 +69,7 @@ func (svc *Service) ReceiveSite(ctx context.Context, message []byte) ([]byte, er
 		return nil, cmp.Or(err, errNotAccepted())
 	}
 	in := &intake{svc, site.Inbound, records, req.Cluster, len(site.Tenures) > 0, site.Outbound != nil && !site.Outbound.Demoted,
-		siteResponse{Promoted: site.Inbound.Promoted, History: svc.Cluster.Uses(formats.History)}}
+		siteResponse{Promoted: site.Inbound.Promoted, History: true}}
 	if n := len(site.Configurations); n > 0 {
 		in.resp.Receipt = site.Configurations[n-1].SHA256
 	}
@@ -80,6 +79,8 @@ func (svc *Service) ReceiveSite(ctx context.Context, message []byte) ([]byte, er
 	case in.terms.Cluster != control.ClusterID{} && in.terms.Cluster != req.Cluster:
 		err = object.Errorf(object.KindExists, "the target stands by for another cluster. If that is lost, promote the target. "+
 			"If this one is to replace it, as after a recovery, run \"bucketdb mirror accept\" there again")
+	case req.Confirm != nil && !req.Confirm.Complete:
+		err = errTooOld("source")
 	case req.Confirm != nil:
 		err = in.confirm(ctx, req.Confirm)
 	case len(req.Configuration) > 0:
@@ -140,7 +141,7 @@ func (in *intake) confirm(ctx context.Context, req *confirmRequest) error {
 
 // needsOffer reports whether a target lacks something that only an offer gives it.
 func (in *intake) needsOffer(m *record) bool {
-	return isTarget(m) && !in.terms.Promoted && in.Cluster.Uses(formats.Standby) && (m.Target.Deleted || m.Target.Renamed || m.Target.SourceName == "")
+	return isTarget(m) && !in.terms.Promoted && (m.Target.Deleted || m.Target.Renamed || m.Target.SourceName == "")
 }
 
 // keepConfiguration stores a configuration, which this cluster cannot read, and expires earlier ones.
@@ -346,11 +347,7 @@ func count(records []record, matches func(*record) bool) (n int64) {
 // createTarget returns an empty bucket with the source's name or, if that is taken, with a number after it.
 func (in *intake) createTarget(ctx context.Context, source string, o *offer) (*record, error) {
 	options := types.BucketOptions{Scheme: in.terms.Scheme, HasScheme: true, Allowance: types.Allowance{Creator: in.terms.User, Buckets: in.terms.Buckets}}
-	if in.Cluster.Uses(formats.Standby) {
-		options.Allowance.Buckets += count(in.records, func(m *record) bool { return m.Target.Deleted })
-	} else {
-		options.Allowance.Quota = quotaOf(in.terms.Quota)
-	}
+	options.Allowance.Buckets += count(in.records, func(m *record) bool { return m.Target.Deleted })
 	for n := 1; ; n++ {
 		name := numbered(o.Name, n)
 		switch _, err := in.Buckets.MakeBucket(ctx, txn.Mutation{}, name, options); {

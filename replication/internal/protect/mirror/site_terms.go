@@ -1,12 +1,10 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"math"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/policy"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -19,15 +17,10 @@ import (
 // A site's terms lie over the settings of its targets, and bound the space that they take together. See
 // "Terms" in DESIGN.md.
 
-func quotaOf(q control.Quota) types.Quota {
-	return types.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes}
-}
-
 // prepareTerms returns the SiteTarget of a bucket that has been offered under a name. written says that
-// the bucket's settings may have the terms, from before formats.Standby.
+// the bucket's settings may have the terms, as 0.4.0 stored them.
 func (in *intake) prepareTerms(ctx context.Context, m *record, name string) (t namespace.SiteTarget, written bool, err error) {
-	overlays := in.Cluster.Uses(formats.Standby)
-	if !m.OfSite || !overlays { // the ACLs of its objects admit nobody until a promotion applies the source's setting
+	if !m.OfSite { // the ACLs of its objects admit nobody until a promotion applies the source's setting
 		err = in.setSetting(ctx, m, policy.OwnershipAttribute, bucketsettings.OwnershipXML(policy.OwnerEnforced))
 	}
 	if err != nil {
@@ -36,9 +29,6 @@ func (in *intake) prepareTerms(ctx context.Context, m *record, name string) (t n
 	stored, schedule, err := in.storedTerms(ctx, m)
 	if err != nil {
 		return t, false, err
-	}
-	if !overlays {
-		return t, false, in.writeTerms(ctx, m, stored, schedule)
 	}
 	used, err := in.usage(ctx, m)
 	t, written = m.Target, m.Origin != "" && m.Target.SourceName == ""
@@ -72,22 +62,7 @@ func (svc *Service) storedTerms(ctx context.Context, m *record) (q types.Quota, 
 	return svc.Cluster.Quota(m.Bucket), s, err
 }
 
-// writeTerms gives a target the quota and the schedule where it has none, which is how 0.4.0 enforces them.
-func (in *intake) writeTerms(ctx context.Context, m *record, old types.Quota, schedule namespace.Schedule) error {
-	terms := in.terms.Quota
-	if q := (types.Quota{Bytes: cmp.Or(old.Bytes, terms.Bytes), Inodes: cmp.Or(old.Inodes, terms.Inodes),
-		SnapshotBytes: cmp.Or(old.SnapshotBytes, terms.SnapshotBytes)}); q != old {
-		if _, err := in.Buckets.SetQuota(ctx, txn.Mutation{}, m.Name, q); err != nil {
-			return err
-		}
-	}
-	if schedule != (namespace.Schedule{}) {
-		return nil
-	}
-	return in.Snapshots.SetSchedule(ctx, txn.Mutation{}, m.Name, in.terms.Schedule)
-}
-
-// eraseTerms undoes writeTerms, once the terms lie over the settings.
+// eraseTerms takes the terms out of a bucket's settings, once they lie over them.
 func (in *intake) eraseTerms(ctx context.Context, m *record) error {
 	old, schedule, err := in.storedTerms(ctx, m)
 	unless := func(stored, term int64) int64 {

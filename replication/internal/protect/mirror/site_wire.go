@@ -35,7 +35,7 @@ type confirmRequest struct {
 	// Bases has the point that each still was at some time ago, or zero if it has changed.
 	Bases map[object.InodeID]object.TxID `cbor:"1,keyasint"`
 	Age   time.Duration                  `cbor:"2,keyasint,omitempty"`
-	// Unsent has the names of all other buckets of the source, if it is Complete. That of 0.4.0 never is.
+	// Unsent has the names of all other buckets of the source. A source that omits Complete is too old.
 	Unsent   map[object.InodeID]string `cbor:"3,keyasint,omitempty"`
 	Complete bool                      `cbor:"4,keyasint,omitempty"`
 }
@@ -83,7 +83,11 @@ func (svc *Service) callSite(ctx context.Context, p *peer, req siteRequest) (*si
 	if err != nil {
 		return nil, err
 	}
-	return decode[siteResponse](svc.codec, message)
+	target, err := decode[siteResponse](svc.codec, message)
+	if err == nil && !target.History {
+		return nil, errTooOld("target")
+	}
+	return target, err
 }
 
 func errSitePromoted() error {

@@ -99,7 +99,7 @@ func (w *worker) round(ctx context.Context, m *record, p *peer) (current bool, _
 		return false, err
 	}
 	if current = m.Next == nil; current {
-		history := sendsHistory(m) && target.History
+		history := sendsHistory(m)
 		if !history || !owesHistory(m) {
 			if confirmed, err := w.confirmBase(ctx, m, p); confirmed || err != nil {
 				return true, err

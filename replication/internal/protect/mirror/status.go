@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -68,7 +67,7 @@ func (svc *Service) describe(stored *record, site *namespace.Site) api.Mirror {
 	}
 	out.SentBytes, out.LeftOut = m.Sent, describeLeftOut(m.Base.LeftOut)
 	out.History, out.HasHistory = sendsHistory(&m), m.Base.History
-	if m.State.ShowsBase() && svc.Cluster.Uses(formats.History) {
+	if m.State.ShowsBase() {
 		out.MaxRetentionDays = maxRetentionDays(&m, site)
 	}
 	out.OfSite, out.Origin = m.OfSite, m.Origin

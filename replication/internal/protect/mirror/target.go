@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -37,7 +36,7 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 			return nil, err
 		}
 	}
-	resp := &response{Settles: true, History: svc.Cluster.Uses(formats.History)}
+	resp := &response{Settles: true, History: true}
 	if err := svc.handle(ctx, m, req, resp); err != nil {
 		if req.Attach == nil && req.Verify == nil && isRefusal(err) && ctx.Err() == nil && accepts(m, req.Source) == nil {
 			svc.noteRefusal(ctx, m, err)
@@ -56,6 +55,12 @@ func checkVersion(version int) error {
 		return object.Errorf(object.KindVersion, "the source speaks version %d of the mirror protocol, and the target %d: upgrade the older one", version, wireVersion)
 	}
 	return nil
+}
+
+// errTooOld refuses the "source" or the "target" of a mirror.
+func errTooOld(side string) error {
+	return object.Errorf(object.KindVersion, "the %s's cluster is too old for this mirror: upgrade all its nodes to 0.5.0 or later, "+
+		"and run \"bucketdb cluster upgrade finish\" there if it has come from an earlier release", side)
 }
 
 // noteRefusal shows in a target's status why it refuses a transfer, whose requests fail many at a time.
@@ -83,6 +88,8 @@ func (svc *Service) handle(ctx context.Context, m *record, req *request, resp *r
 		return svc.attach(ctx, m, req.Source, req.Attach)
 	case req.Begin != nil:
 		return svc.begin(ctx, m, req.Source, req.Begin)
+	case req.Commit != nil && req.Commit.Encrypted == nil:
+		return errTooOld("source")
 	case req.Commit != nil:
 		return svc.complete(ctx, m, req.Source, req.Commit)
 	case req.Apply == nil && req.Verify == nil && req.Has == nil && m.State != 0 && !isTarget(m): // its source is to learn the base
@@ -136,9 +143,6 @@ func errOtherSource(m *record) error {
 
 // attach makes a bucket the target of a source.
 func (svc *Service) attach(ctx context.Context, m *record, source string, req *attachRequest) error {
-	if err := svc.Coord.Require(ctx, formats.Mirrors); err != nil {
-		return err
-	}
 	if err := svc.checkTarget(ctx, m, source, req); err != nil {
 		return err
 	}
@@ -206,7 +210,7 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 		if m.Base.ID != req.Base || req.Point.IsZero() {
 			return namespace.Superseded().Err()
 		}
-		if req.History && !svc.Cluster.Uses(formats.History) || m.Base.History && !req.History {
+		if m.Base.History && !req.History {
 			return object.Errorf(object.KindInvalid, "the source and bucket %s disagree on whether their points have history: run \"bucketdb mirror add\" with --history at the source", m.Name)
 		}
 		return nil
@@ -346,9 +350,8 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 			if m.SourceDemoted = req.Demoted; m.OfSite {
 				m.AtSource = req.AtSource
 			}
-			if follow(m, source); req.Encrypted != nil {
-				m.AllowUnencrypted = !*req.Encrypted
-			}
+			follow(m, source)
+			m.AllowUnencrypted = !*req.Encrypted
 		}
 	}))
 	if err == nil {

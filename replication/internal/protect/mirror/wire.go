@@ -35,7 +35,7 @@ type request struct {
 	Apply  *applyRequest  `cbor:"12,keyasint,omitempty"`
 	Commit *commitRequest `cbor:"13,keyasint,omitempty"`
 	Verify *verifyRequest `cbor:"14,keyasint,omitempty"`
-	// Has asks which of these noncurrent versions the base has. Only a target with History knows it.
+	// Has asks which of these noncurrent versions the base has.
 	Has []string `cbor:"15,keyasint,omitempty"`
 }
 
@@ -51,9 +51,9 @@ type response struct {
 	More    bool           `cbor:"6,keyasint,omitempty"`
 	Entries []listedEntry  `cbor:"7,keyasint,omitempty"`
 	Sums    []windowResult `cbor:"8,keyasint,omitempty"`
-	// Settles means that the target keeps what a point displaces. One of 0.3.0 does not.
-	Settles bool `cbor:"9,keyasint,omitempty"`
-	// History means that the target takes points with history. One of 0.4.0 does not.
+	// Settles and History are always set. A source of 0.5.0 reads them, and a target without History is
+	// below protocol 24.
+	Settles bool   `cbor:"9,keyasint,omitempty"`
 	History bool   `cbor:"10,keyasint,omitempty"`
 	Has     []bool `cbor:"11,keyasint,omitempty"`
 }
@@ -99,7 +99,7 @@ type commitRequest struct {
 	Age        time.Duration `cbor:"3,keyasint,omitempty"` // since the source had that state
 	Every      time.Duration `cbor:"4,keyasint"`
 	Demoted    bool          `cbor:"5,keyasint,omitempty"`
-	Encrypted  *bool         `cbor:"6,keyasint,omitempty"` // the target must be; nil from 0.3.0
+	Encrypted  *bool         `cbor:"6,keyasint,omitempty"` // the target must be; a source that omits it is too old
 
 	AtSource namespace.MirrorAtSource `cbor:"7,keyasint,omitzero"`
 	// Settings go with a point that has history, unless its bucket was never versioned.

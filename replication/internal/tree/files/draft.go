@@ -13,8 +13,7 @@ import (
 
 // Draft creates a draft of a regular file: an empty, unnamed file that is read and written by inode
 // ID, and is invisible in the file until Publish. It counts towards the quota, and is deleted with
-// its file or after 120 client lease periods without a write. Draft returns KindVersion if a node's
-// release lacks drafts. See fs/DESIGN.md, "Drafts".
+// its file or after 120 client lease periods without a write. See fs/DESIGN.md, "Drafts".
 func (svc *Service) Draft(ctx context.Context, mut txn.Mutation, ino object.InodeID) (*object.Inode, error) {
 	return svc.draft(ctx, mut, ino, false)
 }
