@@ -196,6 +196,7 @@ func TestTakeoverLeavesWhatIsTheClustersOwn(t *testing.T) {
 func TestClusterBelowProtocol24IsNotChanged(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set(api.HeaderCluster, "01")
 		if strings.HasSuffix(r.URL.Path, "/login") {
 			fmt.Fprint(w, `{"user": "admin", "expires": "2100-01-01T00:00:00Z"}`)
 		} else {

@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -12,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -36,42 +37,40 @@ func TestLabelsAreVerifiedAfterAnUpgrade(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := NewConfig(t)
 		cfg.Partitions, cfg.LeasePeriod = 3, time.Second
-		old, err := OpenSpeaking(t, cfg, transport.MinVersion, formats.Tenants.Protocol()-1)
-		Must(t, err)
+		cfg.Starting = func(n *Node) { UseRulesOf(t, n, formats.Tenants.Protocol()-1) }
+		old := OpenNode(t, cfg)
 		f := NewForest(t, old)
 		f.Run(120)
 		// Its one name is in another bucket than its record says.
 		from, to := f.Dirs[0].Ino, f.Dirs[1].Ino
 		stray := CreateIn(t, old, from, "stray", replication.NewNode{Type: object.TypeRegular})
-		_, err = old.Link(t.Context(), stray, to, "stray")
+		_, err := old.Link(t.Context(), stray, to, "stray")
 		Must(t, errors.Join(err, old.Unlink(t.Context(), from, "stray")))
 		if n, err := old.GetAttr(t.Context(), stray); err != nil || n.Bucket != from {
 			t.Fatalf("the older protocol has stored %+v: %v", n, err)
 		}
 		Must(t, old.Close())
 
-		f.Node = OpenNode(t, cfg)
-		WaitFor(t, "the node's versions to be on record", func() bool { return f.Node.Parts.Cluster.State().AllSpeak(formats.Tenants.Protocol()) })
-		if p := f.Node.LabelProgress(t.Context()); p != nil {
-			t.Errorf("before the first write: %+v", p)
-		}
 		// The verifier gets as far as the start, and the node restarts.
-		var left atomic.Int64
-		left.Store(int64(cfg.Partitions) + 2)
-		stall := func(object.PartitionID) error {
-			if left.Add(-1) < 0 {
-				return object.Errorf(object.KindUnavailable, "the verifier is stalled")
+		var stalled atomic.Bool
+		cfg.Starting = func(n *Node) {
+			stall := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+				if cmd, err := namespace.DecodeCommand(entry); err == nil && cmd.Labels != nil && cmd.Labels.Start == nil {
+					stalled.Store(true)
+					return nil, object.Errorf(object.KindUnavailable, "the verifier is stalled")
+				}
+				return n.Parts.Coord.Access.Propose(ctx, id, entry)
 			}
-			return nil
+			n.Parts.Coord.Hooks.Propose.Store(&stall)
 		}
-		f.Node.Parts.Coord.Hooks.BeforePropose.Store(&stall)
-		Must(t, f.Node.Parts.Coord.Require(t.Context(), formats.Tenants))
-		WaitFor(t, "the verifier to stall", func() bool { return left.Load() < 0 })
+		f.Node = OpenNode(t, cfg)
+		WaitFor(t, "the verifier to stall", stalled.Load)
 		if p := f.Node.LabelProgress(t.Context()); p == nil || !p.All || p.Partitions != cfg.Partitions {
 			t.Errorf("after the start: %+v", p)
 		}
 		Must(t, f.Node.Close())
 
+		cfg.Starting = nil
 		f.Node = OpenNode(t, cfg)
 		f.Run(40)
 		f.CheckAtRest()
