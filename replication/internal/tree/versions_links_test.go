@@ -75,15 +75,13 @@ func TestRemovedFileCannotBeLinkedThroughItsVersion(t *testing.T) {
 // A file that is linked under its old key is the current version there, and hidden among the older ones.
 func TestListingOfVersionsEndsWhenAFileHasReturnedToItsKey(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, ctx := versionedNodeInOpenUpgrade(t), t.Context()
+		n, ctx := VersionedNode(t), t.Context()
 		MustPut(t, n, "k", []byte("0"))
 		file := MustPut(t, n, "k", []byte("1")).Inode
 		Must(t, n.LinkObject(ctx, "box", "k", "box", "other"))
-		MustPut(t, n, "k", []byte("2"))
-		root, err := n.Resolve(ctx, "box", "")
-		Must(t, err)
-		Must(t, n.Unlink(ctx, root.ID, "k"))
-		_, err = n.Link(ctx, file.ID, root.ID, "k")
+		removeAsBefore23(t, n, "k", file)
+		removeAsBefore23(t, n, "k", MustPut(t, n, "k", []byte("2")).Inode)
+		_, err := n.Link(ctx, file.ID, BoxRoot(t, n), "k")
 		Must(t, err)
 		WantVersions(t, n, "k 1", "k 2", "k 0", "other 1")
 	})
