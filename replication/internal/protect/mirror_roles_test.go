@@ -315,7 +315,7 @@ func TestRefusedMirrorsChangeNothing(t *testing.T) {
 			target.link.ServeHTTP(w, r)
 		}))
 		Must(t, remote(func(r *api.NewRemote) { r.Endpoints = []string{older.URL} }))
-		refused("upgrade it", "bad", bucket)
+		refused("the target's cluster is too old", "bad", bucket)
 
 		Must(t, source.node().SetEncryption(ctx, bucket, true))
 		refused("without TLS", "bad", bucket)
