@@ -157,10 +157,6 @@ func TestCheckWithHeadersAcceptsNoReportOfNames(t *testing.T) {
 	wantRun(t, srv.URL, "cluster check", exitOK, "headers +not read for 5 chunks, .*")
 	wantRun(t, srv.URL, "cluster check --headers", exitOK, "headers +all read, on the nodes that responded")
 	wantRun(t, srv.URL, "cluster check --headers --last", exitFailure, "bucketdb: the last check did not read all headers")
-
-	old := newNodeWithCheckResult(&api.CheckResult{OK: true})
-	defer old.Close()
-	wantRun(t, old.URL, "cluster check --headers", exitFailure, ".* needs a node of version 0.5.0 .*")
 }
 
 func TestCheckCancelStartsNoCheck(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/internal/health"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -14,11 +15,11 @@ func TestHealthIsNotGoodBeforeNodesHaveCheckedTheirChunks(t *testing.T) {
 		{ID: "n1", Reachable: true, Ready: true, Groups: 8, Chunks: api.Chunks{Compared: 1}},
 		{ID: "n2", Reachable: true, Ready: true, Groups: 8},
 	}
-	if got := healthText(api.Cluster{Nodes: nodes}); got != "unknown until n2 has checked that it has its chunks" {
+	if got := evaluatedHealth(api.Cluster{Nodes: nodes}); got != "unknown until n2 has checked that it has its chunks" {
 		t.Errorf("before the check: %s", got)
 	}
 	nodes[1].Chunks.Compared = 1
-	if got := healthText(api.Cluster{Nodes: nodes}); got != "good" {
+	if got := evaluatedHealth(api.Cluster{Nodes: nodes}); got != "good" {
 		t.Errorf("after the check: %s", got)
 	}
 }
@@ -32,7 +33,7 @@ func TestHealthNamesARecountAndAFullNode(t *testing.T) {
 		"n1 is full":                   {Nodes: []api.ClusterNode{{ID: "n1", Full: true}}},
 		"n2 is full":                   {Nodes: []api.ClusterNode{{ID: "n2", Usage: api.Usage{TotalBytes: 1 << 30, FreeBytes: 1 << 20}}}},
 	} {
-		if got := healthText(s); !strings.Contains(got, want) {
+		if got := evaluatedHealth(s); !strings.Contains(got, want) {
 			t.Errorf("the health is %q, want %q in it", got, want)
 		}
 	}
@@ -49,7 +50,7 @@ func TestHealthNamesWhatDoesNotWorkOnANode(t *testing.T) {
 		"good":                                                {Ready: true, Metadata: api.MetadataStatus{Rebuilds: 1}},
 	} {
 		n.ID, n.Reachable = "n1", true
-		if got := healthText(api.Cluster{Nodes: []api.ClusterNode{n}}); got != want {
+		if got := evaluatedHealth(api.Cluster{Nodes: []api.ClusterNode{n}}); got != want {
 			t.Errorf("the health is %q, want %q", got, want)
 		}
 	}
@@ -91,4 +92,10 @@ func TestSurvivesCountsZones(t *testing.T) {
 			t.Errorf("%q and %q, want %q", got, goodHealthText(s), c.want)
 		}
 	}
+}
+
+// evaluatedHealth is the text for a status to which a node has added its health.
+func evaluatedHealth(s api.Cluster) string {
+	s.Health = health.Of(s)
+	return healthText(s)
 }

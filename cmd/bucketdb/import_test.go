@@ -89,9 +89,8 @@ func TestImportRefusesFlagsWithoutEffect(t *testing.T) {
 	} {
 		s.fails(exitUsage, want, append(args, strings.Fields(flags)...)...)
 	}
-	for _, export := range []string{"import_test.go", "-"} {
-		s.fails(exitFailure, "not the ZIP file", append(args, "--all", "--iam", export)...)
-	}
+	s.fails(exitFailure, "not the ZIP file", append(args, "--all", "--iam", "import_test.go")...)
+	wantRun(t, s.Addr, strings.Join(args, " ")+" --all --iam -", exitFailure, ".*not the ZIP file.*")
 	s.fails(exitFailure, "no bucket", append(args, "--all")...)
 	s.fails(exitFailure, "--version-map", append(args, "--all", "--version-map", t.TempDir())...)
 }
