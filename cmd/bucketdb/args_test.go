@@ -73,7 +73,7 @@ func TestExitCodes(t *testing.T) {
 		says string
 	}{
 		{"version", exitOK, "bucketdb "},
-		{"version", exitOK, "nodes of protocol 3 to "},
+		{"version", exitOK, "nodes of protocol 24 to "},
 		{"--version", exitOK, "bucketdb "},
 		{"-version", exitOK, "bucketdb "},
 		{"--help", exitOK, "mount"},

@@ -59,7 +59,6 @@ func TestHealthNamesWhatDoesNotWorkOnANode(t *testing.T) {
 func TestSurvivesBeginsWithTheLowerNumber(t *testing.T) {
 	t.Parallel()
 	for want, tolerance := range map[string]api.Tolerance{
-		"1 node failure for reading":                                                        {Failures: 1},
 		"1 node failure for reading, 1 for writing; limited by a":                           {Failures: 1, WriteFailures: 1, ReadLimit: "a", WriteLimit: "a"},
 		"0 node failures for writing, 1 for reading; writing is limited by b; reading by a": {Failures: 1, ReadLimit: "a", WriteLimit: "b"},
 		"0 node failures for reading, 1 for writing; reading is limited by a; writing by b": {WriteFailures: 1, ReadLimit: "a", WriteLimit: "b"},

@@ -58,9 +58,9 @@ func TestHealthWaitsForTheCluster(t *testing.T) {
 
 	status.Store(&api.Cluster{Nodes: []api.ClusterNode{up, down}, Progress: api.Progress{Planned: true}})
 	expect(line, exitFailure, "1 of 2 nodes are ready")
-	status.Store(&api.Cluster{Nodes: []api.ClusterNode{up, up}, Progress: api.Progress{Planned: true, UnderReplicated: 3}})
+	status.Store(&api.Cluster{Nodes: []api.ClusterNode{up, up}, Health: api.ClusterHealth{State: api.HealthDegraded, Problems: []string{"3 partitions lack replicas"}}})
 	expect(line, exitFailure, "3 partitions lack replicas")
-	status.Store(&api.Cluster{Nodes: []api.ClusterNode{up, up}, Progress: api.Progress{Planned: true}})
+	status.Store(&api.Cluster{Nodes: []api.ClusterNode{up, up}, Progress: api.Progress{Planned: true}, Health: api.ClusterHealth{State: api.HealthGood}})
 	expect(line, 0, "health is good")
 	status.Store(&api.Cluster{Nodes: []api.ClusterNode{up, down}})
 	expect(line, 0, "is ready") // the loss of another node does not make this one unhealthy
