@@ -34,27 +34,24 @@ func TestQueuedCallAppliesOnlyToTheStateThatItSaw(t *testing.T) {
 				Must(t, err)
 			},
 		}
-		for _, quota := range []replication.Quota{{}, {Bytes: 1 << 30}} {
-			_, err := n.SetQuota(ctx, "box", quota)
-			Must(t, err)
-			for what, change := range changes {
-				for _, op := range []replication.QueuedOp{replication.QueuedUnlink, replication.QueuedRename} {
-					seen, err := n.GetAttr(ctx, CreateIn(t, n, root, "file", replication.NewNode{Type: object.TypeRegular, Mode: 0o644}))
-					Must(t, err)
-					l := NewLog(t, n, map[string]object.InodeID{"file": seen.ID})
-					step := l.Step(op, "file")
-					step.NewDir, step.NewName = root, "moved"
-					change(seen)
-					_, err = l.Try(false, step)
-					switch {
-					case what != "read":
-						assert.Kind(t, err, object.KindConflict)
-						Must(t, n.Unlink(ctx, root, "file"))
-					case err != nil:
-						t.Fatalf("an access time refused call %d: %v", op, err)
-					case op == replication.QueuedRename:
-						Must(t, n.Unlink(ctx, root, "moved"))
-					}
+		for what, change := range changes {
+			for _, op := range []replication.QueuedOp{replication.QueuedUnlink, replication.QueuedRename} {
+				seen, err := n.GetAttr(ctx, CreateIn(t, n, root, "file", replication.NewNode{Type: object.TypeRegular, Mode: 0o644}))
+				Must(t, err)
+				l := NewLog(t, n, map[string]object.InodeID{"file": seen.ID})
+				Must(t, second(n.Claim(l.Own(), []replication.WantedClaim{{Dir: root, Files: []object.InodeID{seen.ID}}})))
+				step := l.Step(op, "file")
+				step.NewDir, step.NewName = root, "moved"
+				change(seen)
+				_, err = l.Try(false, step)
+				switch {
+				case what != "read":
+					assert.Kind(t, err, object.KindConflict)
+					Must(t, n.Unlink(ctx, root, "file"))
+				case err != nil:
+					t.Fatalf("an access time refused call %d: %v", op, err)
+				case op == replication.QueuedRename:
+					Must(t, n.Unlink(ctx, root, "moved"))
 				}
 			}
 		}

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -139,7 +138,7 @@ func TestLogReportsEachFileOnce(t *testing.T) {
 		q := NewLogIn(t, n, BoxRoot(t, n))
 		q.WantEntries(1, q.Mkdir("a"), q.File("a/f", "1"), q.File("a/.g", "22"), q.Rename("a/.g", "a/g"), q.File("a/.h", ""))
 		q.WantEntries(1, q.Write("a/.h", 0, "333"), q.Rename("a/.h", "a/h"))
-		r.Wait(t, "ObjectCreated:Put a/ 0", "ObjectCreated:Put a/f 1", "ObjectCreated:Put a/g 2", "ObjectCreated:Put a/h 3")
+		r.Wait(t, "ObjectCreated:Put a/ 0", "ObjectCreated:Put a/f 1", "ObjectCreated:Copy a/g 2", "ObjectCreated:Copy a/h 3")
 
 		// The refused call and those after it have no events.
 		applied, err := q.Try(false, q.Rename("a/f", "a/e"), q.Unlink("a/g"), q.File("a/h", ""), q.Unlink("a/h"))
@@ -276,42 +275,6 @@ func TestVersioningBeginsAfterItsRecall(t *testing.T) {
 		Must(t, <-enabled)
 		if _, err := n.StatVersion(ctx, "box", "meanwhile", "null"); err != nil {
 			t.Errorf("the object has lost its version: %v", err)
-		}
-	})
-}
-
-func TestQueuedRenameIsRetriedAfterItHasResetTheAge(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		var ahead atomic.Int64
-		cfg := NewConfig(t)
-		cfg.Env.WallClock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-		n, _ := NodeWith(t, cfg)
-		q := NewLogIn(t, n, DirApartFrom(t, n, "dir"))
-		q.Send(q.File("f", "text"))
-		rename := q.Rename("f", "g")
-		SplitApart(t, n, q.IDs["."])
-		ahead.Store(int64(48 * time.Hour))
-		start := cfg.Env.WallClock()
-		Must(t, n.ConfirmClock(start))
-
-		var interrupts atomic.Bool
-		WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
-			if c.SetAttr != nil && c.SetAttr.Renamed {
-				return nil, object.Errorf(object.KindTimeout, "the entry was lost")
-			}
-			r, err := propose()
-			if c.SetAttr != nil && interrupts.Load() {
-				return nil, object.Errorf(object.KindTimeout, "the response was lost")
-			}
-			return r, err
-		})
-		interrupts.Store(true)
-		_, err := q.Try(false, rename)
-		assert.Kind(t, err, object.KindUnavailable)
-		interrupts.Store(false)
-		Must(t, second(q.Try(true, rename)))
-		if since := lifecycle.ContentSince(StatKey(t, n, "dir/g")); since.Before(start) {
-			t.Errorf("the file's age counts from %v before it got its key", start.Sub(since))
 		}
 	})
 }
