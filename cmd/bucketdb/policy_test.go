@@ -36,4 +36,9 @@ func TestBucketPolicy(t *testing.T) {
 	if got := s.ok("bucket", "policy", "box"); got != document+"\n" {
 		t.Errorf("the policy from Amazon's form is %q", got)
 	}
+	s.ok("bucket", "policy", "box", "--none")
+	s.Check(s.Client.SetPolicy(t.Context(), "box", []byte(wrapped+"}")))
+	if got := s.ok("bucket", "policy", "box"); got != document+"\n" {
+		t.Errorf("through REST it is %q", got)
+	}
 }

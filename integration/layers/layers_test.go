@@ -204,7 +204,7 @@ var floors = map[string]int{
 	"server/internal/snapview":     80,
 	"server/internal/frames":       20,
 	"server/internal/chunkhint":    0,
-	"server/internal/conns":        1,
+	"server/internal/conns":        2,
 	"server/internal/fragmenthint": 20,
 	"server/internal/admit":        80,
 	"server/internal/httpx":        80,
