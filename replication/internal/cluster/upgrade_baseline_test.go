@@ -213,7 +213,7 @@ func TestBaselineWaitsUntilEveryStoreIsSealed(t *testing.T) {
 	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := outdatedCluster(t, 3)
-		storeIntent(t, nodes[0], outdated, "held")
+		storeIntent(t, nodes[0], formats.PreviousProtocol, "held")
 		starts := upgradeAll(t, nodes...)
 		starts[2].wantWaiting(t, "hold --undo")
 		disk := nodes[2].Config.FS.(*vfs.Faulty)
