@@ -3888,7 +3888,7 @@ components:
         open: {type: integer, description: changes in progress; not an error}
         garbage: {type: integer, description: items waiting to be reclaimed; not an error}
         replicas: {type: integer, description: replicas of partitions that were compared}
-        uncompared: {type: array, items: {type: string}, description: a sentence for each node that is too old to have its replicas compared; not an error}
+        uncompared: {type: array, items: {type: string}, description: always empty}
         damaged: {type: array, items: {type: string}, description: "up to 1,000 files that have lost data, as BUCKET/KEY if that is known; without those that only snapshots have"}
         truncated: {type: boolean, description: there are more problems than the findings list}
         findings: {type: array, description: "one for each kind, most severe first", items: {$ref: "#/components/schemas/Finding"}}

@@ -186,9 +186,6 @@ func (a *app) printCheck(r api.CheckResult, ended time.Time) error {
 	if r.Replicas > 0 {
 		fmt.Fprintf(w, "replicas\t%d compared by hash\n", r.Replicas)
 	}
-	for _, why := range r.Uncompared {
-		fmt.Fprintf(w, "not compared\t%s\n", cli.OneLine(why))
-	}
 	for _, name := range r.Damaged {
 		fmt.Fprintf(w, "damaged file\t%s\n", cli.OneLine(name))
 	}

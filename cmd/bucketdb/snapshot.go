@@ -267,8 +267,6 @@ func restoreSummary(last api.RestoreLine, bucket string, o api.RestoreOptions) s
 		if o.Path == "" {
 			text += fmt.Sprintf(" Objects that were public in it need --public. To undo:\n  bucketdb snapshot restore %s %s", bucket, cli.Quote(u.Name))
 		}
-	} else if !o.NoUndo && o.As == "" && last.Restored+last.Deleted > 0 {
-		text += "\nNo snapshot of the previous state was taken, because the node runs an older release."
 	}
 	return text
 }

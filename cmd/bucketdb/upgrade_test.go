@@ -114,8 +114,8 @@ func TestCheckReportsTheReplicas(t *testing.T) {
 		t.Cleanup(srv.Close)
 		return srv.URL
 	}
-	wantRun(t, at(api.CheckResult{Node: "n1", OK: true, Replicas: 8, Uncompared: []string{"n3 is behind"}}), "cluster check", exitOK,
-		"replicas +8 compared by hash", "not compared +n3 is behind")
+	wantRun(t, at(api.CheckResult{Node: "n1", OK: true, Replicas: 8}), "cluster check", exitOK,
+		"replicas +8 compared by hash")
 	differs := api.Finding{Kind: api.FindingReplicas, Problems: []string{"partition 2 differs on n2"}}
 	wantRun(t, at(api.CheckResult{Node: "n1", Replicas: 12, Findings: []api.Finding{differs}}), "cluster check", exitFailure,
 		" +partition 2 differs on n2", "bucketdb: the cluster's replicas differ: 1 problem")

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
@@ -161,21 +160,6 @@ func TestPauseOutlastsFailuresAndRestarts(t *testing.T) {
 		s.await(jobs.Garbage, func(j api.Job) bool { return j.Backlog >= 20 && s.count() == 0 })
 		s.pause(jobs.Garbage, false)
 		s.await(jobs.Garbage, func(j api.Job) bool { return j.Backlog == 0 })
-	})
-}
-
-func TestPauseNamesTheNodesThatCannotPause(t *testing.T) {
-	withSite(t, simcluster.Options{Nodes: 3, Protocol: formats.AutomaticProtocol}, func(s *site) {
-		n := s.Nodes[0]
-		s.must(n.Stop())
-		n.Protocol = 0
-		n.Start()
-		s.must(n.AwaitStart())
-		s.client = s.Client(sim.Net(s.t).Local, api.ClientOptions{}, n)
-		if problems := s.pause("scrub", true); strings.Count(problems, "0.3.0") != 2 {
-			s.t.Errorf("the problems are %q", problems)
-		}
-		s.await("scrub", func(j api.Job) bool { return j.State == api.JobPaused })
 	})
 }
 

@@ -29,8 +29,6 @@ const (
 
 	// FirstSealed is the oldest protocol whose upgrade can be held, and for which stores are sealed.
 	FirstSealed = 23
-	// AutomaticProtocol is that of 0.3.0.
-	AutomaticProtocol = 22
 )
 
 // Feature is something that a build without it would refuse or misread. Its number is not stored.
@@ -70,17 +68,14 @@ const (
 	LinkEvents
 	UserLimits
 	UnfinishedUsage
-	BucketStreams
 	Sites
 	RmdirByName
 	Rules24
-	Readmission
 	EncryptionQueue
 	Standby
 	Failover
 	QueuedLog
 	LocalMkdir
-	ManyDisks
 	History
 	Invitations
 	WebhooksOff
@@ -146,18 +141,15 @@ var table = [featureCount]row{
 	LinkEvents:        {"0.4.0", 23, 21, "events for all names of a file"},
 	UserLimits:        {"0.4.0", 23, 21, "limits of users"},
 	UnfinishedUsage:   {"0.4.0", 23, 21, "counting unfinished and nameless data"},
-	BucketStreams:     {"0.4.0", 23, 21, "event streams of one bucket"},
 	Sites:             {"0.4.0", 23, 21, "mirrors of all buckets, and configuration keys"},
 	RmdirByName:       {"0.4.0", 23, 21, "removing a directory that has just replaced another"},
 
 	Rules24:         {"0.5.0", 24, 22, "entries that are applied by the rules of protocol 24"},
-	Readmission:     {"0.5.0", 24, 22, "the return of a removed node with its chunks"},
 	EncryptionQueue: {"0.5.0", 24, 22, "encrypting every file that moves into an encrypted bucket"},
 	Standby:         {"0.5.0", 24, 22, "remembered removals, disabled users, and the names and terms of a standby"},
 	Failover:        {"0.5.0", 24, 22, "chunk groups that fail over before they are rebuilt"},
 	QueuedLog:       {"0.5.0", 24, 22, "queueing every change with --writeback, and caching linked files"},
 	LocalMkdir:      {"0.5.0", 24, 22, "creating a directory in one entry"},
-	ManyDisks:       {"0.5.0", 24, 22, "shards of 1 MiB in packs, and the cache of the chunk indexes"},
 	History:         {"0.5.0", 24, 22, "copies that keep the IDs, times and locks of versions"},
 	Invitations:     {"0.5.0", 24, 22, "tokens that join a node or connect a client"},
 	WebhooksOff:     {"0.5.0", 24, 22, "webhooks that are turned off"},

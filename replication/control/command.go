@@ -107,7 +107,7 @@ type Join struct {
 	// Partitions is set by builds before formats.Growth, whose stores work with no other number.
 	Partitions int `cbor:"9,keyasint,omitempty"`
 	// Readmit lets a removed node return with its store, of which it has only the chunks. It needs
-	// formats.Readmission.
+	// formats.Rules24.
 	Readmit bool `cbor:"10,keyasint,omitempty"`
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -252,21 +251,11 @@ func (s *Steward) serveJoin(ctx context.Context, from transport.Peer, request []
 	if id == nil || id.Founding || closed {
 		return nil, object.Errorf(object.KindUnavailable, "node %s is not in a cluster yet: try another node, or wait", s.cfg.Self.Node)
 	}
-	st, err := s.cfg.State(ctx, false)
-	if err != nil && c.Join.Partitions != 0 {
-		st, err = s.cfg.State(ctx, true) // no control state has come here yet
-	}
-	switch {
-	case err == nil:
-		if bad := unfit(c.Join, st.Header.Partitions); bad != nil {
-			return encode(bad)
-		}
-		// A known node that moved must be reached before its entry can be committed, if it has a vote.
+	// A known node that moved must be reached before its entry can be committed, if it has a vote.
+	if st, err := s.cfg.State(ctx, false); err == nil {
 		if n := st.Node(c.Join.Node); n != nil && n.Store == c.Join.Store {
 			s.cfg.Book.say(c.Join.Node, c.Join.Peer)
 		}
-	case c.Join.Partitions != 0:
-		return nil, err
 	}
 	r, err := s.cfg.Propose(ctx, &control.Command{Join: c.Join})
 	if err != nil {
@@ -285,15 +274,4 @@ func (s *Steward) serveJoin(ctx context.Context, from transport.Peer, request []
 	}
 	slices.SortFunc(a.Peers, func(x, y peerAddress) int { return cmp.Compare(x.Node, y.Node) })
 	return encode(a)
-}
-
-// unfit refuses an older build whose store was made for another number of partitions, before
-// anything is recorded: it could never start, and would stand in the list of nodes until
-// somebody removed it. Any state will do: the floor keeps such builds out once the number changes.
-func unfit(j *control.Join, partitions int) *joinAnswer {
-	if j.Partitions == 0 || j.Partitions == partitions {
-		return nil
-	}
-	return &joinAnswer{Failed: true, Kind: object.KindInvalid, Message: fmt.Sprintf(
-		"the cluster has %d partitions, but the store of node %s was created for %d: start it with empty directories and -partitions %d", partitions, j.Node, j.Partitions, partitions)}
 }

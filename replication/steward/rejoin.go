@@ -43,7 +43,7 @@ func (s *Steward) serveRejoin(ctx context.Context, from transport.Peer, request 
 			continue
 		case n.ID != c.Join.Node:
 			return refuse(object.KindInvalid, "these are the data disks of node %s: start it with --id %s", n.ID, n.ID)
-		case n.Life == control.NodeRemoved && !st.Floor.Has(formats.Readmission):
+		case n.Life == control.NodeRemoved && !st.Floor.Has(formats.Baseline):
 			return refuse(object.KindBusy, "node %s was removed, and can return with its data disks once the upgrade is finished", n.ID)
 		case n.Life == control.NodeRemoved:
 			c.Join.Readmit = true

@@ -29,8 +29,8 @@ type CheckResult struct {
 	Open    int `json:"open"`
 	Garbage int `json:"garbage"`
 
-	// Replicas counts the replicas of partitions that were compared with each other. Uncompared has a
-	// sentence for each node that is too old for that, which is not a fault.
+	// Replicas counts the replicas of partitions that were compared with each other. Uncompared is
+	// always empty.
 	Replicas   int      `json:"replicas"`
 	Uncompared []string `json:"uncompared,omitempty"`
 

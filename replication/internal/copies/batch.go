@@ -3,7 +3,6 @@ package copies
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -22,8 +21,6 @@ const (
 	batchPath   = "/chunks/read"
 	batchRecord = object.ChunkIDSize + 32 + 3 + 3*4
 	maxBatch    = 1024 // ranges
-	// batchPause is how long a node that lacks the route is sent no batch.
-	batchPause = time.Minute
 )
 
 func encodeBatch(wants []want) []byte {
@@ -75,10 +72,6 @@ func (s *Store) askBatch(ctx context.Context, node string, wants []want, k *sink
 	s.stats.remoteReads.Add(1)
 	began := time.Now()
 	resp, err := s.ask(ctx, node, http.MethodPost, batchPath+"?"+want{chunk: wants[0].chunk}.query(), encodeBatch(wants))
-	if errors.As(err, new(noRoute)) {
-		s.speed.pauseBatches(node)
-		return object.Errorf(object.KindNotFound, "%w", err) // which does not count against the node
-	}
 	if err != nil {
 		return err
 	}

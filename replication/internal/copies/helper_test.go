@@ -47,7 +47,6 @@ type node struct {
 	process       *sim.Process
 	port          *simtest.Port
 	bend          atomic.Bool  // flips a bit of what it is sent, and of what it answers
-	old           atomic.Bool  // it lacks the route for batches
 	gets, batches atomic.Int32 // read requests that it received
 
 	mu      sync.Mutex // guards what follows
@@ -167,9 +166,7 @@ func (n *node) boot() {
 		if r.Method == http.MethodGet {
 			n.gets.Add(1)
 		} else if r.URL.Path == batchPath {
-			if n.batches.Add(1); n.old.Load() {
-				r.URL.Path += "-unknown"
-			}
+			n.batches.Add(1)
 		}
 		inner.ServeHTTP(w, r)
 	}))

@@ -33,7 +33,7 @@ func (s *Store) ReadRanges(ctx context.Context, ranges []Range) (failed int, err
 	defer s.tasks.Done()
 	var mu sync.Mutex // guards the results
 	read := func(node string, parts []part) {
-		if node != s.o.Self && len(parts) > 1 && s.speed.takesBatches(node) {
+		if node != s.o.Self && len(parts) > 1 {
 			parts = parts[s.readBatch(ctx, node, parts):]
 		}
 		for _, p := range parts {

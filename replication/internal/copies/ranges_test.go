@@ -109,22 +109,11 @@ func TestRangesOutliveTheirNode(t *testing.T) {
 	}
 }
 
-func TestRangesFromOlderNodes(t *testing.T) {
+func TestRangesNameTheOneThatIsLost(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		c := start(t, 4, 3)
 		reader := c.nodes[0]
 		sc := c.scatter(reader, Copies(3))
-		for _, n := range c.nodes {
-			n.old.Store(true)
-		}
-		eventually(t, "batches are no longer sent", func() bool {
-			_, batches := sc.read(t, reader)
-			return slices.Max(batches) == 0
-		})
-
-		for _, n := range c.nodes {
-			n.old.Store(false)
-		}
 		const lost = 2
 		for _, n := range c.nodes {
 			must(t, n.local.Delete(t.Context(), sc.ranges[lost].Chunk.ID))

@@ -30,13 +30,12 @@ type speeds struct {
 }
 
 type speed struct {
-	took      [samples]time.Duration // to the first frame
-	n         int                    // noted so far
-	p95       time.Duration          // as of some samples ago
-	beaten    int                    // times in a row
-	avoided   time.Time
-	noBatches time.Time // until then
-	noShards  time.Time // likewise
+	took     [samples]time.Duration // to the first frame
+	n        int                    // noted so far
+	p95      time.Duration          // as of some samples ago
+	beaten   int                    // times in a row
+	avoided  time.Time
+	noShards time.Time // likewise
 }
 
 func (l *speeds) at(node string) *speed {
@@ -73,19 +72,6 @@ func (l *speeds) avoid(node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.at(node).avoided = time.Now().Add(avoidFor)
-}
-
-// pauseBatches notes that a node lacks the route for batches.
-func (l *speeds) pauseBatches(node string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.at(node).noBatches = time.Now().Add(batchPause)
-}
-
-func (l *speeds) takesBatches(node string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return time.Now().After(l.at(node).noBatches)
 }
 
 // pauseShards notes that a node has failed to hand over a shard.

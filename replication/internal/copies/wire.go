@@ -207,11 +207,6 @@ type newer struct {
 
 func (n *newer) Unwrap() error { return n.error }
 
-// noRoute is the error of an older node, which takes a route that it lacks for a chunk's ID.
-type noRoute struct{ error }
-
-func (n noRoute) Unwrap() error { return n.error }
-
 // epochIn is the largest epoch that the errors name; 0 for none.
 func epochIn(errs []failure) (epoch uint64) {
 	for _, f := range errs {
@@ -233,9 +228,6 @@ func failureOf(resp *http.Response) error {
 		kind = object.ParseKind(k)
 	}
 	failed := object.Errorf(kind, "%s", bytes.TrimSpace(text))
-	if resp.StatusCode == http.StatusMethodNotAllowed {
-		return noRoute{failed}
-	}
 	if epoch, err := strconv.ParseUint(resp.Header.Get(headEpoch), 10, 64); err == nil {
 		return &newer{epoch, failed}
 	}

@@ -21,7 +21,7 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 		return nil, err
 	}
 	// The intent of an upgrade is also proposed under an older floor.
-	if cmd.ChecksLinks = co.Cluster.Uses(formats.QueuedLog) && cmd.ReachesFiles(); cmd.ChecksLinks && !onlyStores(cmd) {
+	if cmd.ChecksLinks = co.Cluster.Uses(formats.Baseline) && cmd.ReachesFiles(); cmd.ChecksLinks && !onlyStores(cmd) {
 		declareFromReplica(p.Local(), cmd)
 	}
 	for attempt, doubtful := 0, false; ; attempt++ {

@@ -44,9 +44,6 @@ func (co *Coordinator) RaiseFloor(ctx context.Context, version uint64) error {
 	return co.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Floor.Version >= version })
 }
 
-// Unified reports whether the cluster uses formats.UnifiedRules.
-func (co *Coordinator) Unified(context.Context) bool { return true }
-
 // ruleChanges are the features that changed how entries are applied, newest first.
 var ruleChanges = [...]formats.Feature{formats.Rules25, formats.Rules24, formats.Revisions, formats.Mirrors, formats.Delegations, formats.UnifiedRules}
 

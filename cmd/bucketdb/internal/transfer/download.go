@@ -48,7 +48,7 @@ func (m *Manager) downloadWhole(ctx context.Context, from remote.Location, path 
 	}
 	content := &objectContent{files: m, from: from, obj: r.Object, body: r}
 	defer content.close()
-	if err := requireRegular(ctx, m.Client, from, r.Object, r.Length); err != nil {
+	if err := requireRegular(from, r.Object); err != nil {
 		return err
 	}
 	if size < 0 {
@@ -101,23 +101,15 @@ func Fetch(ctx context.Context, client *api.Client, at remote.Location, w io.Wri
 		return remote.OrDirectory(ctx, client, at, err, advice)
 	}
 	defer r.Close()
-	if err := requireRegular(ctx, client, at, r.Object, r.Length); err != nil {
+	if err := requireRegular(at, r.Object); err != nil {
 		return err
 	}
 	_, err = io.Copy(cli.Unescaped(w), r)
 	return err
 }
 
-// requireRegular refuses a symlink, device or FIFO. An older node does not mark them, and sends an
-// empty body.
-func requireRegular(ctx context.Context, client *api.Client, at remote.Location, obj api.Object, length int64) error {
-	if obj.Type == 0 && length == 0 {
-		n, err := client.Attributes(ctx, at.Bucket, at.Key)
-		if err != nil || n.Type == object.TypeRegular {
-			return err
-		}
-		obj.Type = api.Type(n.Type)
-	}
+// requireRegular refuses a symlink, device or FIFO.
+func requireRegular(at remote.Location, obj api.Object) error {
 	if obj.Type == 0 {
 		return nil
 	}

@@ -119,7 +119,7 @@ func (m *Manager) downloadResumably(ctx context.Context, c *checkpoint, from rem
 	if err != nil {
 		return err
 	}
-	if err := requireRegular(ctx, m.Client, from, obj, obj.Size); err != nil {
+	if err := requireRegular(from, obj); err != nil {
 		return err
 	}
 	content := &objectContent{files: m, from: from, obj: obj}

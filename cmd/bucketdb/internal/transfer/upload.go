@@ -150,14 +150,10 @@ func (m *Manager) uploadParts(ctx context.Context, path string, f io.ReaderAt, s
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	var made api.Object
 	if packed, ok := f.(*packedFile); ok {
-		made, err = m.Client.CompleteSparseUpload(ctx, to.Bucket, to.Key, id, api.SparseFile{Parts: parts, Size: packed.size, Data: packed.data}, api.Conditions{})
+		_, err = m.Client.CompleteSparseUpload(ctx, to.Bucket, to.Key, id, api.SparseFile{Parts: parts, Size: packed.size, Data: packed.data}, api.Conditions{})
 	} else {
-		made, err = m.Client.CompleteUpload(ctx, to.Bucket, to.Key, id, parts, api.Conditions{})
-	}
-	if err == nil && !o.Mtime.IsZero() && !made.Modified.Equal(o.Mtime) { // an older node sets it to now
-		_, err = m.Client.SetAttr(ctx, object.InodeID(made.Inode), api.SetAttr{Mtime: new(o.Mtime.UnixNano())})
+		_, err = m.Client.CompleteUpload(ctx, to.Bucket, to.Key, id, parts, api.Conditions{})
 	}
 	return err
 }

@@ -68,15 +68,14 @@ func (e *evidence) isDependable(id control.NodeID) bool {
 	return e.responds(id) && e.reports[string(id)].Ready && !e.faulty[string(id)]
 }
 
-// replica reports whether a replica runs, and whether it also keeps up with the others. A node of
-// an older release does not report its replicas, so they count as long as it responds.
+// replica reports whether a replica runs, and whether it also keeps up with the others.
 func (e *evidence) replica(p object.PartitionID, r *control.Replica) (runs, current bool) {
 	if r.Lost || !e.responds(r.ID.Node) {
 		return false, false
 	}
 	report := e.reports[string(r.ID.Node)].Replicas
 	if report == nil {
-		return true, true
+		return false, false
 	}
 	at, open := report.Running[p]
 	runs = open && at.Generation == r.ID.Generation

@@ -62,7 +62,6 @@ func TestToleranceCountsOnlyWhatWorks(t *testing.T) {
 		"stuck replica":       {nodes: 3, harms: replica(types.RunningReplica{Applied: 9}), limit: withoutN1},
 		"briefly behind":      {nodes: 3, harms: replica(types.RunningReplica{Applied: 10}), reads: 1, writes: 1},
 		"another generation":  {nodes: 3, harms: replica(types.RunningReplica{Applied: 20, Generation: 4}), limit: withoutN1},
-		"older release":       {nodes: 3, harms: harms{func(r *peers.Response) { r.Replicas = nil }}, reads: 1, writes: 1},
 		"faulty node":         {nodes: 3, faults: []types.Fault{{Node: "n1"}}, limit: withoutN1},
 		"faulty link":         {nodes: 3, faults: []types.Fault{{Node: "n1", Peer: "n2"}}, limit: withoutN1},
 		"full metadata disk":  {nodes: 3, harms: harms{full}, reads: 1, limit: withoutN1},

@@ -96,20 +96,13 @@ func collect[R any](ctx context.Context, m *member.Member, method uint16, minute
 	_ = g.Wait() // the goroutines report through errs
 	for i, err := range errs {
 		if err != nil {
-			problems = append(problems, problemOf(others[i], err))
+			problems = append(problems, fmt.Sprintf("node %s does not respond (%s)", others[i], object.KindOf(err)))
 		} else {
 			all = append(all, reports[i])
 		}
 	}
 	slices.Sort(problems)
 	return all, problems
-}
-
-func problemOf(node string, err error) string {
-	if object.IsKind(err, object.KindNotSupported) {
-		return fmt.Sprintf("node %s runs an older release, which keeps no history", node)
-	}
-	return fmt.Sprintf("node %s does not respond (%s)", node, object.KindOf(err))
 }
 
 // sum adds up reports that were made at about now. It shifts those of nodes whose clocks differ.

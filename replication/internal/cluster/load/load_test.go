@@ -2,11 +2,8 @@ package load
 
 import (
 	"math"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // noon is the start of a slot.
@@ -73,13 +70,6 @@ func TestHistoryKeepsOneHour(t *testing.T) {
 	}
 	if sent != 1 || points[slots-1].Sent != 1 {
 		t.Errorf("the rates add up to %v, and the newest point is %+v", sent, points[slots-1])
-	}
-}
-
-func TestProblemNamesAnOlderRelease(t *testing.T) {
-	t.Parallel()
-	if got := problemOf("n2", object.Errorf(object.KindNotSupported, "no such method")); !strings.Contains(got, "n2 runs an older release") {
-		t.Error(got)
 	}
 }
 

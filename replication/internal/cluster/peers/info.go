@@ -46,7 +46,7 @@ type Info struct {
 	// OutdatedMounts says that a mount still has a lease under older settings than those of SettingsDigest.
 	OutdatedMounts bool `json:"outdated_mounts,omitempty"`
 
-	Upgrade UpgradeInfo `json:"upgrade,omitzero"` // zero from releases before 0.4.0
+	Upgrade UpgradeInfo `json:"upgrade,omitzero"`
 
 	Certificate CertificateExpiry `json:"certificate,omitzero"`
 
@@ -69,10 +69,8 @@ type UpgradeInfo struct {
 	Floor    uint64        `json:"floor"`    // that it has adopted
 	Ran      time.Duration `json:"ran,omitempty"`
 	Held     bool          `json:"held,omitempty"` // by its configuration
-	// SealedFor is the protocol without which a build refuses its directories. 0.4.0 knows only
-	// Sealed, which means protocol 23 or a later one.
+	// SealedFor is the protocol without which a build refuses its directories.
 	SealedFor uint64 `json:"sealed_for,omitempty"`
-	Sealed    bool   `json:"sealed,omitempty"`
 }
 
 // MaxFailingSchedules bounds the size of an Info.

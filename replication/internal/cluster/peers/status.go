@@ -99,7 +99,7 @@ type status struct {
 	// Busy is Tracker.Busy, and Chunks the bytes of the node's chunk files. Older releases send neither.
 	Busy   *float64 `cbor:"4,keyasint,omitempty"`
 	Chunks int64    `cbor:"5,keyasint,omitempty"`
-	// Correction is what the node adds to its system clock. 0.4.0 adds nothing.
+	// Correction is what the node adds to its system clock.
 	Correction time.Duration `cbor:"6,keyasint,omitempty"`
 
 	sample *clock.Sample // set by the receiver of a response

@@ -47,7 +47,7 @@ func (svc *Service) HandleCalls() { svc.Cluster.Net.HandleCall(member.MethodSeal
 // Describe returns this node's part, for its info.
 func (svc *Service) Describe() peers.UpgradeInfo {
 	info := peers.UpgradeInfo{Protocol: svc.Dir.Protocol, Revision: formats.RevisionOf(svc.Dir.Protocol),
-		Held: svc.Hold, SealedFor: svc.Dir.SealedFor(), Sealed: svc.Dir.SealedFor() != 0}
+		Held: svc.Hold, SealedFor: svc.Dir.SealedFor()}
 	if s := svc.Cluster.State(); s != nil {
 		info.Floor = s.Floor.Version
 	}
