@@ -16,11 +16,8 @@ import (
 
 // costs runs do in new directories until it costs what it should: the beginning of the
 // event stream ends what is known, once.
-func costs(t *testing.T, dir string, cluster testCluster, want string, do func(dir string)) {
+func costs(t *testing.T, dir string, cluster nodeClient, want string, do func(dir string)) {
 	t.Helper()
-	if onNode(t) { // a delegation answers the lookups
-		want = strings.Replace(want, " lookup:7", "", 1)
-	}
 	last := ""
 	defer func() {
 		if last != want {
@@ -40,13 +37,17 @@ func costs(t *testing.T, dir string, cluster testCluster, want string, do func(d
 }
 
 func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
-	onBoth(t, testTreeOperationsSendNoRedundantRequests)
+	withAndWithoutDelegations(t, testTreeOperationsSendNoRedundantRequests)
 }
 
-func testTreeOperationsSendNoRedundantRequests(t *testing.T) {
+func testTreeOperationsSendNoRedundantRequests(t *testing.T, delegated bool) {
 	// However slow the machine is.
-	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	const files = 3 // without a delegation, each missing name costs a lookup, and fill has two for a file
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL, o.NoDelegations = time.Hour, !delegated })
+	const files = 3
+	lookups := " lookup:7" // one for each missing name, and fill has two for a file
+	if delegated {
+		lookups = ""
+	}
 	name := func(d string, i int) string { return filepath.Join(d, fmt.Sprint("f", i)) }
 	fill := func(d string) {
 		ok(t, os.Mkdir(d, 0o755))
@@ -57,8 +58,8 @@ func testTreeOperationsSendNoRedundantRequests(t *testing.T) {
 			ok(t, os.WriteFile(name(d, i), []byte("content"), 0o600))
 		}
 	}
-	costs(t, dir, cluster, "map[create:4 lookup:7 write:3]", fill)
-	costs(t, dir, cluster, "map[create:4 lookup:7 unlink:3 write:3]", func(d string) {
+	costs(t, dir, cluster, "map[create:4"+lookups+" write:3]", fill)
+	costs(t, dir, cluster, "map[create:4"+lookups+" unlink:3 write:3]", func(d string) {
 		fill(d)
 		for i := range files {
 			ok(t, syscall.Unlink(name(d, i)))
@@ -66,7 +67,7 @@ func testTreeOperationsSendNoRedundantRequests(t *testing.T) {
 	})
 	// tar looks at each file again when it has read it.
 	want := "map[content:3 create:4 lookup:7 open:3 write:3]"
-	if onNode(t) { // it also answers the opens
+	if delegated { // a delegation also answers the opens
 		want = "map[create:4 read:3 write:3]"
 	} else if fs.Lacks(s, kernel.KillSuid) { // a kernel that old forgets the mode at a write, and needs it to open
 		want = strings.Replace(want, " lookup", " getattr:3 lookup", 1)

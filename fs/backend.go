@@ -8,7 +8,6 @@ import (
 // Backend is the cluster as a mount uses it: the filesystem methods of api.Client, whose
 // documentation applies here too. Each call is one linearizable step, and errors are *object.Error.
 // Implementations are safe for concurrent use, retry where that is safe, and return when ctx ends.
-// Package fstest has an in-memory implementation, and a test suite for any other.
 type Backend = cluster.Backend
 
 // Kept is the idempotency token of one mutation of a file's content. See api.Kept.

@@ -2,6 +2,7 @@ package fs_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,9 +21,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -79,7 +81,7 @@ func failing(op string, k object.Kind) func(context.Context, string) error {
 	}
 }
 
-func root(t testing.TB, cluster testCluster) object.InodeID {
+func root(t testing.TB, cluster nodeClient) object.InodeID {
 	t.Helper()
 	n, err := cluster.Lookup(context.Background(), object.RootInode, "box")
 	ok(t, err)
@@ -237,19 +239,30 @@ func TestSignalEndsTheWait(t *testing.T) {
 	cluster.SetBefore(nil)
 }
 
-// Illegal names, and objects that share a name with a directory, are hidden.
+// misnaming is a cluster whose listings have other names in place of some.
+type misnaming struct {
+	nodeClient
+	instead map[string]string
+}
+
+func (c misnaming) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
+	entries, next, err := c.nodeClient.ReadDir(ctx, dir, cursor, limit, plus)
+	for i, e := range entries {
+		entries[i].Name = cmp.Or(c.instead[e.Name], e.Name)
+	}
+	return entries, next, err
+}
+
+// Illegal names, and objects that share a name with a directory, are hidden if a listing has no aliases for them.
 func TestUnrepresentableNamesAreHidden(t *testing.T) {
-	onlyOnFake(t, "a node lists such names under aliases")
-	dir, cluster, s := mount(t, nil)
-	b := root(t, cluster)
-	ok(t, os.Mkdir(filepath.Join(dir, "a"), 0o755))
-	ok(t, os.Mkdir(filepath.Join(dir, "z"), 0o755))
-	for _, name := range []string{"q/r", ".", "..", "x\x00y", strings.Repeat("l", 300), "a", "z", "plain"} {
-		cluster.PutRaw(b, name, []byte("object"))
+	cluster := misnaming{newCluster(t), map[string]string{"q-r": "q/r", "x-y": "x\x00y"}}
+	for _, name := range []string{"q-r", ".", "..", "x-y", strings.Repeat("l", 300), "a", "a/f", "z", "z/f", "plain"} {
+		_, err := cluster.Put(t.Context(), "box", name, strings.NewReader("object"), api.PutOptions{})
+		ok(t, err)
+		cluster.instead[escape.Alias(name, false)] = name
 	}
-	for i := range 1200 {
-		cluster.PutRaw(b, fmt.Sprintf("a!%04d", i), nil) // between "a" and "a/": on another page
-	}
+	cluster.Fill(root(t, cluster.nodeClient), "a!%04d", 1200) // between "a" and "a/": on another page
+	dir, s := mountOn(t, cluster, func(o *fs.Options) { o.NoDelegations = true })
 	entries, err := os.ReadDir(dir)
 	ok(t, err)
 	count := map[string]int{}

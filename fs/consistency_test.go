@@ -15,16 +15,15 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"golang.org/x/sys/unix"
 )
 
 // content is what the cluster holds under a name of the bucket.
-func content(t testing.TB, cluster testCluster, name string) string {
+func content(t testing.TB, cluster nodeClient, name string) string {
 	t.Helper()
 	n, err := cluster.Lookup(context.Background(), root(t, cluster), name)
 	ok(t, err)
@@ -149,7 +148,7 @@ type elsewhere struct{}
 
 // rewriting makes each read find a file of other content: size bytes of one
 // letter. The mount's own writes are refused, so that they stay unflushed.
-func rewriting(t *testing.T, cluster testCluster, ino object.InodeID, size int) {
+func rewriting(t *testing.T, cluster nodeClient, ino object.InodeID, size int) {
 	var round atomic.Int64
 	cluster.SetBefore(func(ctx context.Context, op string) error {
 		switch {
@@ -218,9 +217,9 @@ func TestCreateRaceKeepsPermissions(t *testing.T) {
 // An ACL's event arrives while the kernel requests the mode. An invalidation then would make it
 // discard the reply and use the old mode.
 func TestLateACLEventDoesNotDenyAccess(t *testing.T) {
-	onlyOnFake(t, "under a delegation there is no getattr request to delay")
 	need.Root(t) // to act as somebody else
-	dir, cluster, server := mount(t, func(o *fs.Options) { o.AllowOther = true })
+	// Under a delegation there is no request to delay.
+	dir, cluster, server := mount(t, func(o *fs.Options) { o.AllowOther, o.NoDelegations = true, true })
 	ok(t, os.Chmod(dir, 0o701)) // no bits of a group: nobody asks for its ACL
 	ok(t, os.Chmod(filepath.Dir(dir), 0o755))
 	ok(t, os.Mkdir(dir+"/d", 0o700))
@@ -371,13 +370,12 @@ func TestReadOnlyOpenWithOTruncTruncates(t *testing.T) {
 
 // Open-file references live in one node's memory, so they are sent again after a failover.
 func TestOpenFilesAreReportedToTheNextNode(t *testing.T) {
-	onlyOnFake(t, "it replaces the node")
-	cluster := fstest.NewFake("box")
+	cluster := newCluster(t)
 	dir, _ := mountOn(t, cluster, func(o *fs.Options) { o.HoldRenew = time.Hour })
 	f, err := os.Create(filepath.Join(dir, "f"))
 	ok(t, err)
 	defer f.Close()
 	eventually(t, "the file is held", func() bool { return cluster.Held() == 1 })
-	cluster.SetEndpoint("another node")
+	cluster.FailOver()
 	eventually(t, "the file is held there", func() bool { return cluster.Held() == 1 })
 }

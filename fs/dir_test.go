@@ -12,17 +12,15 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Under memory pressure listing pages are short, but names and positions stay correct.
 func TestShortListingPagesKeepPositions(t *testing.T) {
-	costlyOnNode(t)
 	dir, cluster, _ := mount(t, func(o *fs.Options) { o.MemoryBytes = 16 << 20 })
-	var want []string
-	for i := range 1500 {
-		want = append(want, fmt.Sprintf("%04d", i))
-		cluster.PutRaw(root(t, cluster), want[i], nil)
-	}
+	box := root(t, cluster)
+	want := cluster.Fill(box, "%04d", 1500)
 	some := func(fd int) []string { // fewer than the kernel is told at a time
 		buf := make([]byte, 1000)
 		n, err := unix.Getdents(fd, buf)
@@ -50,9 +48,10 @@ func TestShortListingPagesKeepPositions(t *testing.T) {
 	var got []string
 	fd := openBare(t, dir, unix.O_RDONLY)
 	for names := some(fd); len(names) > 0; names = some(fd) {
-		for _, name := range names {
-			_, _ = cluster.Remove(t.Context(), root(t, cluster), name) // what comes twice shows below
-		}
+		cluster.forEach(names, func(name string) error {
+			_, _ = cluster.Remove(t.Context(), box, name) // what comes twice shows below
+			return nil
+		})
 		got = append(got, names...)
 	}
 	if !slices.Equal(got, want) {
@@ -61,16 +60,23 @@ func TestShortListingPagesKeepPositions(t *testing.T) {
 }
 
 func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
-	costlyOnNode(t)
-	// list fills a directory before it is mounted, and lists it, calling each for every name.
-	list := func(files int, each func(dir, name string)) (testCluster, *fs.Server) {
-		dir, cluster, s := mount(t, func(o *fs.Options) {
+	cluster := newCluster(t)
+	for _, files := range []int{900, 2100} {
+		d, _, err := cluster.Make(t.Context(), root(t, cluster), fmt.Sprint(files), api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
+		ok(t, err)
+		cluster.Fill(d.ID, "%04d", files)
+	}
+	withAndWithoutDelegations(t, func(t *testing.T, delegated bool) { testListingsCarryAttributes(t, cluster, delegated) })
+}
+
+func testListingsCarryAttributes(t *testing.T, cluster nodeClient, delegated bool) {
+	// list mounts the directory with that many files, and lists it, calling each for every name.
+	list := func(files int, each func(dir, name string)) *fs.Server {
+		dir, s := mountOn(t, cluster, func(o *fs.Options) {
 			o.CacheTTL = time.Hour // however slow the machine is
-			cluster := o.Backend.(testCluster)
-			for i := range files {
-				cluster.PutRaw(root(t, cluster), fmt.Sprintf("%04d", i), nil)
-			}
+			o.Prefix, o.NoDelegations = fmt.Sprint(files), !delegated
 		})
+		eventually(t, "events come", func() bool { return fs.UsesFullTTL(s) })
 		cluster.Calls()
 		fd, buf, listed := openBare(t, dir, unix.O_RDONLY), make([]byte, 4096), 0
 		for n := 1; n > 0; {
@@ -86,21 +92,20 @@ func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
 		if listed != files {
 			t.Fatalf("%d of %d names were listed", listed, files)
 		}
-		return cluster, s
+		return s
 	}
 	skip := func(_, _ string) {}
 	// A stall of the event stream invalidates listings, and then the case is repeated.
 	eventually(t, "the kernel has the root and every file of a single page", func() bool {
-		_, s := list(900, skip)
-		return fs.Inodes(s) == 1+900
+		return fs.Inodes(list(900, skip)) == 1+900
 	})
-	if _, s := list(2100, skip); fs.Inodes(s) > 1000 {
+	if s := list(2100, skip); fs.Inodes(s) > 1000 {
 		t.Errorf("a listing of names left %d inodes in the kernel, want only the first page", fs.Inodes(s))
 	}
 	eventually(t, "listing with stat costs one listing and one lookup for each page", func() bool {
-		cluster, _ := list(2100, func(dir, name string) { ok(t, unix.Stat(dir+"/"+name, new(unix.Stat_t))) })
+		list(2100, func(dir, name string) { ok(t, unix.Stat(dir+"/"+name, new(unix.Stat_t))) })
 		calls := cluster.Calls()
-		if onNode(t) { // a delegation answers the lookups
+		if delegated { // a delegation answers the lookups
 			return calls["readdir"] == 3 && calls["lookup"] == 0
 		}
 		return calls["readdir"] == 3 && calls["lookup"] == 3 // the probe, and the last name of two pages
@@ -110,9 +115,7 @@ func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
 func TestListingOmitsTheNamesThatItsMountAdds(t *testing.T) {
 	dir, cluster, _ := mount(t, nil)
 	const files = 1100 // two pages
-	for i := range files {
-		cluster.PutRaw(root(t, cluster), fmt.Sprintf("f%04d", i), nil)
-	}
+	cluster.Fill(root(t, cluster), "f%04d", files)
 	d, err := os.Open(dir)
 	ok(t, err)
 	defer d.Close()
@@ -153,30 +156,23 @@ func readAsServer(t *testing.T, dir string, from int64) (names []string, next in
 
 func TestListingWithAnOpenForEachBuffer(t *testing.T) {
 	need.Long(t)
-	onBoth(t, testListingWithAnOpenForEachBuffer)
+	withAndWithoutDelegations(t, testListingWithAnOpenForEachBuffer)
 }
 
-func testListingWithAnOpenForEachBuffer(t *testing.T) {
-	want := make([]string, 100_000)
-	if onNode(t) {
-		want = want[:need.Size(300, len(want))]
-	}
-	dir, cluster, _ := mount(t, func(o *fs.Options) {
-		cluster := o.Backend.(testCluster)
-		box := root(t, cluster)
-		for i := range want {
-			want[i] = fmt.Sprintf("file-%06d", i)
-			cluster.PutRaw(box, want[i], nil)
-		}
-	})
+func testListingWithAnOpenForEachBuffer(t *testing.T, delegated bool) {
+	cluster := newCluster(t)
 	box := root(t, cluster)
+	want := cluster.Fill(box, "file-%06d", need.Size(2500, 100_000))
+	dir, _ := mountOn(t, cluster, func(o *fs.Options) {
+		o.NoDelegations = !delegated
+		o.MemoryBytes = need.Size[int64](16<<20, fs.DefaultMemoryBytes) // too little to keep all pages
+	})
 	for _, removes := range []bool{false, true} {
 		var got []string
 		for names, at, end := readAsServer(t, dir, 0); !end && len(got) <= len(want); names, at, end = readAsServer(t, dir, at) {
 			got = append(got, names...)
-			for i := 0; removes && i < len(names); i++ {
-				_, err := cluster.Remove(t.Context(), box, names[i])
-				ok(t, err)
+			if removes {
+				cluster.forEach(names, func(name string) error { _, err := cluster.Remove(t.Context(), box, name); return err })
 			}
 		}
 		if !slices.Equal(got, want) {

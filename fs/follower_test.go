@@ -58,7 +58,7 @@ func TestFollowerGetsNoAppendThatIsMadeDuringItsRead(t *testing.T) {
 }
 
 // refuseWrites has a quota refuse all writes.
-func refuseWrites(cluster testCluster) {
+func refuseWrites(cluster nodeClient) {
 	cluster.SetBefore(func(_ context.Context, op string) error {
 		if op == "write" {
 			return &object.Error{Kind: object.KindQuota}

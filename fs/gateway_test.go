@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/fstest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -50,8 +50,9 @@ func TestExportWarnings(t *testing.T) {
 }
 
 func TestExportRefusesWeakerModes(t *testing.T) {
+	cluster := newCluster(t)
 	for cause, o := range map[string]fs.Options{"writeback": {Writeback: true}, "cache-ttl": {CacheTTL: time.Second}} {
-		o.Backend, o.Dir, o.Export = fstest.NewFake("box"), t.TempDir(), true
+		o.Backend, o.Dir, o.Export = cluster, t.TempDir(), true
 		if _, err := fs.Mount(t.Context(), o); !object.IsKind(err, object.KindInvalid) || !strings.Contains(err.Error(), "omit "+cause) {
 			t.Errorf("%s: %v", cause, err)
 		}
@@ -61,7 +62,6 @@ func TestExportRefusesWeakerModes(t *testing.T) {
 func TestExportIsPOSIX(t *testing.T) {
 	need.Long(t)
 	need.Root(t)
-	costlyOnNode(t)
 	dir, _, _ := mount(t, export)
 	fstest.POSIX(t, dir)
 }
@@ -89,7 +89,6 @@ func TestExportShowsChangesWithoutEvents(t *testing.T) {
 	}
 }
 
-// The fake remembers no names, as a node of an earlier release, so there the mount searches.
 func TestHandlesEndAtTheMountedDirectory(t *testing.T) {
 	need.Root(t)
 	whole, cluster, _ := mount(t, nil)

@@ -144,7 +144,7 @@ func TestFlushKeepsReportedCtime(t *testing.T) {
 
 // awaitEventStream waits until the mount receives events, since the start of the stream clears its
 // caches.
-func awaitEventStream(t *testing.T, cluster testCluster) {
+func awaitEventStream(t *testing.T, cluster nodeClient) {
 	t.Helper()
 	cluster.PutRaw(root(t, cluster), "event", nil)
 	eventually(t, "the mount listens", cluster.Heard)

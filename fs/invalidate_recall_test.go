@@ -16,7 +16,7 @@ import (
 
 // With a long TTL, changes made during an event gap appear, and valid names in use survive.
 func TestLostEventsRecallKernelCache(t *testing.T) {
-	for name, lose := range map[string]func(testCluster){"broken": testCluster.BreakEvents, "silent": testCluster.SilenceEvents} {
+	for name, lose := range map[string]func(nodeClient){"broken": nodeClient.BreakEvents, "silent": nodeClient.SilenceEvents} {
 		t.Run(name, func(t *testing.T) {
 			dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 			awaitEventStream(t, cluster)

@@ -24,7 +24,7 @@ type cachedFile struct {
 	*os.File
 	t       *testing.T
 	ino     object.InodeID
-	cluster testCluster
+	cluster nodeClient
 	s       *fs.Server
 }
 
@@ -136,13 +136,15 @@ func TestRemoteWriteBeforeLocalFlushDropsPages(t *testing.T) {
 }
 
 func TestRemoteWriteDuringLocalFlushDropsPages(t *testing.T) {
-	onBoth(t, testRemoteWriteDuringLocalFlushDropsPages)
+	t.Run("one request", func(t *testing.T) { testRemoteWriteDuringLocalFlush(t, "write") })
+	t.Run("a draft", func(t *testing.T) { testRemoteWriteDuringLocalFlush(t, "publish") })
 }
 
-func testRemoteWriteDuringLocalFlushDropsPages(t *testing.T) {
+// testRemoteWriteDuringLocalFlush writes elsewhere just before the request that makes a flush visible.
+func testRemoteWriteDuringLocalFlush(t *testing.T, request string) {
 	c := openCached(t)
 	c.cluster.SetBefore(func(ctx context.Context, op string) error {
-		if op == "publish" || onNode(t) && op == "write" { // a node takes both ranges without a draft
+		if op == request {
 			c.cluster.SetBefore(nil)
 			_, _, err := c.cluster.Write(context.Background(), c.ino, 100_000, strings.NewReader("X"), api.WriteOptions{})
 			within(time.Minute, c.cluster.Heard)
@@ -152,6 +154,9 @@ func testRemoteWriteDuringLocalFlushDropsPages(t *testing.T) {
 	})
 	writeAt(t, c.File, 0, "a")
 	writeAt(t, c.File, 9000, "b")
+	if request == "publish" {
+		fs.Spill(c.s)
+	}
 	ok(t, c.Sync())
 	c.settle()
 	if got := c.byteAt(100_000); got != "X" {

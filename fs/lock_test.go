@@ -14,7 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/fstest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -131,7 +132,7 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 }
 
 // outlastLease refuses renewals from now on, and returns once the mount's lease is too old.
-func outlastLease(t *testing.T, cluster testCluster) {
+func outlastLease(t *testing.T, cluster nodeClient) {
 	t.Helper()
 	const attemptsPerLease = 30 // at most
 	var refused atomic.Int64
@@ -148,15 +149,16 @@ func outlastLease(t *testing.T, cluster testCluster) {
 // A mount that cannot renew its session drops the pages of its locked files. What a read then returns
 // depends on the next renewal.
 func TestUnsureMountAwaitsItsRenewal(t *testing.T) {
-	onlyOnFake(t, "it needs a cluster that keeps a session beyond its lease")
 	for name, ends := range map[string]bool{"the session lives": false, "the session has ended": true} {
 		t.Run(name, func(t *testing.T) {
-			dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Hour; slowWriteback(o) })
-			ino := cluster.PutRaw(root(t, cluster), "f", []byte("x"))
+			cluster := newClusterWithLease(t, time.Hour)
+			cluster.ShortenLease(time.Second)
+			dir, s := mountOn(t, cluster, func(o *fs.Options) { o.OpTimeout = time.Hour; slowWriteback(o) })
+			eventually(t, "events come", func() bool { return fs.UsesFullTTL(s) })
+			cluster.PutRaw(root(t, cluster), "f", []byte("x"))
 			f := openFile(t, filepath.Join(dir, "f"))
-			cluster.(*fstest.Fake).SetLockLease(time.Second)
 			ok(t, flockNow(f, unix.LOCK_EX))
-			session := cluster.(*fstest.Fake).Locks(ino)[0].Session
+			session := cluster.Session()
 			_, err := f.ReadAt(make([]byte, 1), 0)
 			ok(t, err)
 			page, err := unix.Mmap(int(f.Fd()), 0, 1, unix.PROT_READ, unix.MAP_SHARED) // never touched
@@ -226,7 +228,7 @@ func TestIndeterminateLockIsReleased(t *testing.T) {
 
 // A clean unmount closes the session. A mount that takes no lock opens none.
 func TestSessionIsOpenedOnlyForLocks(t *testing.T) {
-	fstest.RequireFUSE(t)
+	need.FUSE(t)
 	cluster := newCluster(t)
 	for _, lock := range []bool{false, true} {
 		cluster.Calls()

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
@@ -39,14 +38,14 @@ func hasMark(proc string) bool {
 
 // serveWedging is a mount whose file is changed by others while a read of it gets no answer.
 func serveWedging(t *testing.T, dir string) {
-	fake := fstest.NewFake("box")
-	ino := fake.PutRaw(root(t, fake), "f", make([]byte, 1<<20))
-	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "box", Dir: dir, OpTimeout: fs.Forever})
+	cluster := newCluster(t)
+	ino := cluster.PutRaw(root(t, cluster), "f", make([]byte, 1<<20))
+	s, err := fs.Mount(t.Context(), fs.Options{Backend: cluster, Bucket: "box", Dir: dir, OpTimeout: fs.Forever})
 	ok(t, err)
-	awaitEventStream(t, fake)
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	awaitEventStream(t, cluster)
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "read" {
-			appendElsewhere(t, fake, ino, "more")
+			appendElsewhere(t, cluster, ino, "more")
 			<-ctx.Done()
 		}
 		return ctx.Err()
@@ -75,16 +74,16 @@ func TestWedgedMountIsAbortedInPlace(t *testing.T) {
 // endWedgedMount kills a mount while the kernel has it wait for a page, which waits for the mount. It
 // cannot exit until end has run.
 func endWedgedMount(t *testing.T, end func(next fs.Options)) {
-	onlyOnFake(t, "it kills the process that would run the node")
 	const child = "BUCKETDB_TEST_WEDGE"
 	if dir := os.Getenv(child); dir != "" {
 		serveWedging(t, dir)
 	}
-	fstest.RequireFUSE(t)
+	need.FUSE(t)
 	need.Root(t)
 	dir := t.TempDir()
 	server := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-	server.Env = append(os.Environ(), child+"="+dir)
+	data := need.MemoryDir(t) // for the node of that process, which cannot clean up
+	server.Env = append(os.Environ(), child+"="+dir, "BUCKETDB_TEST_TMPFS="+data, "TMPDIR="+data)
 	out, err := server.StdoutPipe()
 	ok(t, err)
 	ok(t, server.Start())
@@ -105,7 +104,7 @@ func endWedgedMount(t *testing.T, end func(next fs.Options)) {
 		}
 		return seen > 10
 	})
-	next := fs.Options{Backend: fstest.NewFake("box"), Bucket: "box", Dir: dir}
+	next := fs.Options{Backend: newCluster(t), Bucket: "box", Dir: dir}
 	if _, err := fs.Mount(t.Context(), next); err == nil {
 		t.Fatal("a mount that lives was replaced")
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/fstest"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 }
 
 // mount mounts a new cluster's bucket "box".
-func mount(t *testing.T, set func(*fs.Options)) (string, testCluster, *fs.Server) {
+func mount(t *testing.T, set func(*fs.Options)) (string, nodeClient, *fs.Server) {
 	t.Helper()
 	cluster := newCluster(t)
 	dir, s := mountOn(t, cluster, set)
@@ -35,7 +35,7 @@ func mount(t *testing.T, set func(*fs.Options)) (string, testCluster, *fs.Server
 
 func mountOn(t *testing.T, b fs.Backend, set func(*fs.Options)) (string, *fs.Server) {
 	t.Helper()
-	fstest.RequireFUSE(t)
+	need.FUSE(t)
 	dir := t.TempDir()
 	o := fs.Options{Backend: b, Bucket: "box", Dir: dir, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	if set != nil {
@@ -54,14 +54,25 @@ func mountOn(t *testing.T, b fs.Backend, set func(*fs.Options)) (string, *fs.Ser
 	return dir, s
 }
 
+// withAndWithoutDelegations runs a test that expects different requests in the two cases.
+func withAndWithoutDelegations(t *testing.T, test func(t *testing.T, delegated bool)) {
+	t.Run("delegations", func(t *testing.T) { test(t, true) })
+	t.Run("no delegations", func(t *testing.T) { test(t, false) })
+}
+
 func TestPOSIX(t *testing.T) {
 	dir, _, _ := mount(t, nil)
 	fstest.POSIXCalls(t, dir)
 }
 
+// A program's own Backend may lack every optional method: delegations, ranges, names and fingerprints.
+func TestPOSIXOnAMinimalBackend(t *testing.T) {
+	dir, _ := mountOn(t, struct{ fs.Backend }{newCluster(t)}, nil)
+	fstest.POSIXCalls(t, dir)
+}
+
 func TestPOSIXInLargeDirectories(t *testing.T) {
 	need.Long(t)
-	costlyOnNode(t)
 	dir, _, _ := mount(t, nil)
 	fstest.POSIXLargeDirectories(t, dir)
 }

@@ -1,7 +1,9 @@
 package fs_test
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"sync/atomic"
 	"time"
@@ -13,7 +15,7 @@ import (
 )
 
 // nodeClient is the REST client of a realNode. It counts its calls and passes them through the test's
-// hooks, under the names that fstest.Fake gives them.
+// hooks. Calls with the same purpose share a name, such as "write" for Write and WriteRanges.
 type nodeClient struct {
 	cluster.REST
 	*realNode
@@ -262,6 +264,9 @@ func (c nodeClient) Draft(ctx context.Context, ino object.InodeID) (n *object.In
 	if err = c.begin(ctx, "draft"); err == nil {
 		n, err = c.REST.Draft(ctx, ino)
 	}
+	if err == nil {
+		c.locked(func() { c.drafts = append(c.drafts, n.ID) })
+	}
 	return n, err
 }
 
@@ -269,7 +274,7 @@ func (c nodeClient) OpenLease(ctx context.Context) (d time.Duration, err error) 
 	if err = c.begin(ctx, "open lease"); err == nil {
 		d, err = c.REST.OpenLease(ctx)
 	}
-	return d, err
+	return cmp.Or(time.Duration(c.toldLease.Load()), d), err
 }
 
 func (c nodeClient) RenewLease(ctx context.Context) (d time.Duration, err error) {
@@ -294,6 +299,11 @@ func (c nodeClient) Open(ctx context.Context, ino object.InodeID, most int, know
 		c.locked(func() { c.calls["content"]++ })
 	}
 	return n, content, err
+}
+
+func (c nodeClient) Endpoint() (name string) {
+	c.locked(func() { name = fmt.Sprint(c.REST.Endpoint(), "#", c.failovers) })
+	return name
 }
 
 func (c nodeClient) Hold(ctx context.Context, inos []object.InodeID) (err error) {

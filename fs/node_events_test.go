@@ -38,6 +38,7 @@ func newNodeEvents(source *replication.Subscription) *nodeEvents {
 	return &nodeEvents{source: source, published: positions{}}
 }
 
+// HoldEvents keeps events back from now on, or gives them out.
 func (n *nodeEvents) HoldEvents(late bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -47,8 +48,10 @@ func (n *nodeEvents) HoldEvents(late bool) {
 	}
 }
 
+// SilenceEvents ends the heartbeats of all streams.
 func (n *nodeEvents) SilenceEvents() { n.silent.Store(true) }
 
+// BreakEvents ends every open stream.
 func (n *nodeEvents) BreakEvents() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -57,6 +60,7 @@ func (n *nodeEvents) BreakEvents() {
 	}
 }
 
+// Heard reports whether the mount that listened last has handled all events.
 func (n *nodeEvents) Heard() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

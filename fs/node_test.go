@@ -3,6 +3,7 @@ package fs_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"path"
@@ -11,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
-	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -23,25 +24,35 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// realNode is a node in the test's process, with what its clients share.
+// hook runs around an operation of the cluster, and may fail it.
+type hook = func(ctx context.Context, op string) error
+
+// realNode is a node in the test's process, with the bucket "box" and the faults that its clients share.
 type realNode struct {
 	t      *testing.T
 	addr   string
 	direct *api.Client // passes no hooks
 	*nodeEvents
 	mounted, noDrafts atomic.Bool
-	tokens            atomic.Int64
+	tokens, toldLease atomic.Int64
 
 	mu            sync.Mutex // guards the fields below
 	before, after hook
 	calls         map[string]int
 	held          map[object.InodeID]bool
+	drafts        []object.InodeID
+	failovers     int
 	lastLock      object.Lock
 	lastLocked    object.InodeID
 }
 
-// startNode runs a node until the test ends, and returns its first client.
-func startNode(t *testing.T, lease time.Duration) nodeClient {
+// newCluster runs a node until the test ends, and returns its first client.
+func newCluster(t *testing.T) nodeClient {
+	return newClusterWithLease(t, replication.DefaultLeasePeriod)
+}
+
+// newClusterWithLease also sets how long sessions and open-file references last without a renewal.
+func newClusterWithLease(t *testing.T, lease time.Duration) nodeClient {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	ok(t, err)
 	n := &realNode{t: t, addr: l.Addr().String(), calls: map[string]int{}, held: map[object.InodeID]bool{}}
@@ -57,7 +68,7 @@ func startNode(t *testing.T, lease time.Duration) nodeClient {
 	n.direct, n.nodeEvents = n.connect(object.ClientID{}), newNodeEvents(node.Subscribe(nil))
 	_, _, err = n.direct.Make(t.Context(), object.RootInode, "box", api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
 	ok(t, err)
-	return n.Another().(nodeClient)
+	return n.Another()
 }
 
 // connect returns a client with a session, or with a new one if that is zero.
@@ -68,26 +79,15 @@ func (n *realNode) connect(session object.ClientID) *api.Client {
 	return c
 }
 
-func (n *realNode) Another() fs.Backend {
+// Another returns a client with a session of its own.
+func (n *realNode) Another() nodeClient {
 	return nodeClient{cluster.REST{Client: n.connect(object.ClientID{})}, n}
 }
 
-// forMount returns the Backend for a mount of b. On a real node, each further mount gets a session of its
-// own, and a test's wrapper gets back the methods for delegations, which its embedding has hidden.
+// forMount returns the Backend for a mount of b. Each further mount of a node gets a session of its own.
 func forMount(b fs.Backend) fs.Backend {
-	switch c := b.(type) {
-	case nodeClient:
-		if c.mounted.Swap(true) {
-			return c.Another()
-		}
-	case testCluster:
-		if node, ok := c.Another().(nodeClient); ok {
-			return struct {
-				fs.Backend
-				metacache.Client
-				pipeline.Delegated
-			}{b, node, node}
-		}
+	if c, ok := b.(nodeClient); ok && c.mounted.Swap(true) {
+		return c.Another()
 	}
 	return b
 }
@@ -100,6 +100,7 @@ func (n *realNode) check(err error) bool {
 	return err == nil
 }
 
+// PutRaw creates a file, or replaces it with a new inode as an S3 PUT does.
 func (n *realNode) PutRaw(dir object.InodeID, name string, body []byte) object.InodeID {
 	ctx, node := context.Background(), api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}
 	file, err := n.direct.CreateWith(ctx, dir, name, node, bytes.NewReader(body), api.WriteOptions{Size: int64(len(body))})
@@ -115,6 +116,30 @@ func (n *realNode) PutRaw(dir object.InodeID, name string, body []byte) object.I
 		return 0
 	}
 	return file.ID
+}
+
+// Fill creates empty files whose names are a format of their numbers, and returns the names.
+func (n *realNode) Fill(dir object.InodeID, format string, files int) []string {
+	names := make([]string, files)
+	for i := range names {
+		names[i] = fmt.Sprintf(format, i)
+	}
+	n.forEach(names, func(name string) error {
+		_, _, err := n.direct.Make(n.t.Context(), dir, name, api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644})
+		return err
+	})
+	return names
+}
+
+// forEach changes many names at a time, so that they share commits.
+func (n *realNode) forEach(names []string, change func(name string) error) {
+	n.t.Helper()
+	var g errgroup.Group
+	g.SetLimit(32)
+	for _, name := range names {
+		g.Go(func() error { return change(name) })
+	}
+	ok(n.t, g.Wait())
 }
 
 // keyOf returns the path of a directory in its bucket.
@@ -133,6 +158,7 @@ func (n *realNode) keyOf(dir object.InodeID) string {
 	return ""
 }
 
+// Content returns a file's bytes.
 func (n *realNode) Content(ino object.InodeID) []byte {
 	file, err := n.direct.GetAttr(context.Background(), ino)
 	if !n.check(err) || file.Size == 0 {
@@ -158,11 +184,38 @@ func (n *realNode) EndSession(id object.ClientID) {
 	})
 }
 
-func (n *realNode) WithoutDrafts()   { n.noDrafts.Store(true) }
-func (n *realNode) Tokens() int      { return int(n.tokens.Load()) }
-func (n *realNode) SetBefore(h hook) { n.locked(func() { n.before = h }) }
-func (n *realNode) SetAfter(h hook)  { n.locked(func() { n.after = h }) }
+// WithoutDrafts refuses every draft for lack of space.
+func (n *realNode) WithoutDrafts() { n.noDrafts.Store(true) }
 
+// Drafts counts the drafts that exist.
+func (n *realNode) Drafts() (left int) {
+	var made []object.InodeID
+	n.locked(func() { made = n.drafts })
+	for _, ino := range made {
+		if _, err := n.direct.GetAttr(context.Background(), ino); !object.IsKind(err, object.KindStale) && n.check(err) {
+			left++
+		}
+	}
+	return left
+}
+
+// ShortenLease tells the clients of a shorter lease than the node keeps their sessions for.
+func (n *realNode) ShortenLease(d time.Duration) { n.toldLease.Store(int64(d)) }
+
+// FailOver makes the clients name another node as their endpoint, and starts Held anew.
+func (n *realNode) FailOver() { n.locked(func() { n.failovers++; clear(n.held) }) }
+
+// Tokens counts the idempotency tokens that nobody is done with.
+func (n *realNode) Tokens() int { return int(n.tokens.Load()) }
+
+// SetBefore sets the hook that runs before each call, or nil. Its error is the call's.
+func (n *realNode) SetBefore(h hook) { n.locked(func() { n.before = h }) }
+
+// SetAfter sets the hook that runs after each successful SetAttr, write, Publish and attempt to lock, or nil.
+// Its error is the call's, as if the response had been lost.
+func (n *realNode) SetAfter(h hook) { n.locked(func() { n.after = h }) }
+
+// Calls returns how often each operation was called, and starts counting anew.
 func (n *realNode) Calls() (calls map[string]int) {
 	n.locked(func() { calls, n.calls = n.calls, map[string]int{} })
 	return calls

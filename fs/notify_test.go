@@ -28,7 +28,7 @@ import (
 type notified struct {
 	*testing.T
 	dir     string
-	cluster testCluster
+	cluster nodeClient
 	server  *fs.Server
 	root    object.InodeID
 	marks   int
@@ -324,7 +324,7 @@ func TestNotifyKeepsLocalLocks(t *testing.T) {
 }
 
 func TestNotifyReportsLostEvents(t *testing.T) {
-	costlyOnNode(t)
+	need.Long(t)
 	m := mountNotified(t, nil)
 	w := inotify.Watch(t, m.dir)
 	m.cluster.BreakEvents()
@@ -336,9 +336,7 @@ func TestNotifyReportsLostEvents(t *testing.T) {
 		if i > 100 {
 			t.Fatal("the queue has no limit")
 		}
-		for j := range 1000 {
-			m.cluster.PutRaw(m.root, fmt.Sprint(i, "-", j), nil)
-		}
+		m.cluster.Fill(m.root, fmt.Sprint(i)+"-%d", 1000)
 		eventually(t, "the events arrive", m.cluster.Heard)
 	}
 	resume()
@@ -346,13 +344,10 @@ func TestNotifyReportsLostEvents(t *testing.T) {
 }
 
 func TestNotifyReportsWritesThatItCannotName(t *testing.T) {
-	costlyOnNode(t)
 	cluster := newCluster(t)
 	m := &notified{T: t, cluster: cluster, root: root(t, cluster)}
-	var last object.InodeID
-	for i := range 2100 { // the index takes 2,048
-		last = cluster.PutRaw(m.root, fmt.Sprintf("%04d", i), nil)
-	}
+	cluster.Fill(m.root, "%04d", 2100) // the index takes 2,048
+	last := cluster.PutRaw(m.root, "last", nil)
 	m.dir, m.server = mountOn(t, cluster, func(o *fs.Options) { o.Notify, o.MemoryBytes = true, 16<<20 })
 	w := inotify.Watch(t, m.dir)
 	m.write(last, "text")

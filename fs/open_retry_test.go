@@ -13,7 +13,7 @@ import (
 
 // contest has another client create the name "f" just before each create of the mount, and remove it
 // before each lookup but the one that follows.
-func contest(t *testing.T, cluster testCluster, attr api.SetAttr) {
+func contest(t *testing.T, cluster nodeClient, attr api.SetAttr) {
 	top, other := root(t, cluster), context.WithValue(t.Context(), elsewhere{}, true)
 	var created atomic.Bool
 	cluster.SetBefore(func(ctx context.Context, op string) (err error) {

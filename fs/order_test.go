@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -92,11 +92,8 @@ func TestRemovedFIFOKeepsAttributes(t *testing.T) {
 }
 
 func TestDirectoryPositionSurvivesRewind(t *testing.T) {
-	costlyOnNode(t)
 	dir, cluster, _ := mount(t, nil)
-	for i := range 3000 {
-		cluster.PutRaw(root(t, cluster), fmt.Sprintf("%04d", i), nil)
-	}
+	cluster.Fill(root(t, cluster), "%04d", 3000)
 	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	ok(t, err)
 	defer unix.Close(fd)
@@ -153,7 +150,7 @@ func TestReadAndFsyncTimeOutWithEIO(t *testing.T) {
 
 // The mount asks the kernel to evict inodes beyond its memory budget.
 func TestInodesAreBounded(t *testing.T) {
-	costlyOnNode(t)
+	need.Long(t)
 	dir, cluster, s := mount(t, func(o *fs.Options) { o.MemoryBytes, o.CacheTTL = 16<<20, time.Hour })
 	if !fs.Prunes(s) {
 		need.Skip(t, "the kernel cannot be asked to forget inodes: that came with Linux 6.18")
@@ -162,9 +159,7 @@ func TestInodesAreBounded(t *testing.T) {
 		ok(t, os.Mkdir(fmt.Sprint(dir, "/", d), 0o755))
 		n, err := cluster.Lookup(t.Context(), root(t, cluster), fmt.Sprint(d))
 		ok(t, err)
-		for i := range 100 {
-			cluster.PutRaw(n.ID, fmt.Sprint(i), nil)
-		}
+		cluster.Fill(n.ID, "%d", 100)
 	}
 	ok(t, child.Run(exec.Command("du", "-s", dir)))
 	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 11_000 })
@@ -200,11 +195,11 @@ func TestClosedLockIsNotFound(t *testing.T) {
 // The kernel tries an open only twice, yet a lock file that others keep creating and removing
 // opens.
 func TestCreateSucceedsOnContestedName(t *testing.T) {
-	onlyOnFake(t, "it forges the responses to lookups, which a delegation makes needless")
 	for _, found := range []bool{false, true} {
 		cluster := newCluster(t)
 		cluster.HoldEvents(true)
-		dir, _ := mountOn(t, &contested{testCluster: cluster, found: found}, func(o *fs.Options) { o.CacheTTL = time.Hour })
+		// A delegation would make the lookups needless.
+		dir, _ := mountOn(t, &contested{nodeClient: cluster, found: found}, func(o *fs.Options) { o.CacheTTL, o.NoDelegations = time.Hour, true })
 		if err := os.WriteFile(dir+"/lock", []byte("x"), 0o644); err != nil {
 			t.Errorf("where lookups find it (%v): %v", found, err)
 		}
@@ -217,20 +212,20 @@ func TestCreateSucceedsOnContestedName(t *testing.T) {
 // contested is a cluster in which others remove a name after each lookup that found it, or else
 // make it before each create.
 type contested struct {
-	testCluster
+	nodeClient
 	found bool
 	made  atomic.Int32 // it stays from the third time on
 }
 
 func (c *contested) put(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
 	uid := uint32(os.Getuid())
-	return c.SetAttr(ctx, c.PutRaw(dir, name, nil), api.SetAttr{UID: &uid})
+	return c.SetAttr(hookContext{ctx}, c.PutRaw(dir, name, nil), api.SetAttr{UID: &uid})
 }
 
 func (c *contested) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
 	switch {
 	case name != "lock" || c.made.Load() >= 3:
-		return c.testCluster.Lookup(ctx, dir, name)
+		return c.nodeClient.Lookup(ctx, dir, name)
 	case !c.found:
 		return nil, &object.Error{Kind: object.KindNotFound}
 	}
@@ -238,7 +233,7 @@ func (c *contested) Lookup(ctx context.Context, dir object.InodeID, name string)
 	if err == nil {
 		err = c.Hold(ctx, []object.InodeID{n.ID})
 	}
-	_, gone := c.Remove(ctx, dir, name)
+	_, gone := c.Remove(hookContext{ctx}, dir, name)
 	return n, errors.Join(err, gone)
 }
 
@@ -247,5 +242,5 @@ func (c *contested) Make(ctx context.Context, dir object.InodeID, name string, n
 		return nil, nil, err
 	}
 	c.made.Add(1)
-	return c.testCluster.Make(ctx, dir, name, node)
+	return c.nodeClient.Make(ctx, dir, name, node)
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // stallCluster blocks every request until the returned function is called.
-func stallCluster(cluster testCluster) (end func()) {
+func stallCluster(cluster nodeClient) (end func()) {
 	over := make(chan struct{})
 	cluster.SetBefore(func(ctx context.Context, _ string) error {
 		select {
@@ -90,18 +90,8 @@ func TestLastFlushOutlastsAnOutageAfterAwaitStored(t *testing.T) {
 	}
 }
 
-// strictStatFS refuses unknown inodes in StatFS, as a cluster does.
-type strictStatFS struct{ testCluster }
-
-func (b strictStatFS) StatFS(ctx context.Context, ino object.InodeID) (api.Usage, error) {
-	if _, err := b.GetAttr(ctx, ino); err != nil {
-		return api.Usage{}, err
-	}
-	return b.testCluster.StatFS(ctx, ino)
-}
-
 func TestStatfsOfStatsFile(t *testing.T) {
-	dir, _ := mountOn(t, strictStatFS{newCluster(t)}, nil)
+	dir, _ := mountOn(t, newCluster(t), nil)
 	var root, stats syscall.Statfs_t
 	ok(t, syscall.Statfs(dir, &root))
 	ok(t, syscall.Statfs(dir+"/.stats", &stats))
@@ -186,7 +176,7 @@ func TestLongerVersionIsReadWhole(t *testing.T) {
 
 // The event of a change that a lock already revealed arrives while the kernel requests the size.
 func TestLateEventDoesNotShortenRead(t *testing.T) {
-	readsAllWhile(t, true, func(cluster testCluster, _ object.InodeID, heard func() bool) bool {
+	readsAllWhile(t, true, func(cluster nodeClient, _ object.InodeID, heard func() bool) bool {
 		cluster.HoldEvents(false)
 		return within(20*time.Second, heard)
 	})
@@ -194,7 +184,7 @@ func TestLateEventDoesNotShortenRead(t *testing.T) {
 
 // A remote chmod during the kernel's request for the size is delivered after the reply.
 func TestRemoteChmodDoesNotShortenRead(t *testing.T) {
-	readsAllWhile(t, false, func(cluster testCluster, ino object.InodeID, heard func() bool) bool {
+	readsAllWhile(t, false, func(cluster nodeClient, ino object.InodeID, heard func() bool) bool {
 		mode := uint32(0o600)
 		_, err := cluster.SetAttr(context.Background(), ino, api.SetAttr{Mode: &mode})
 		// It is not to be, as long as the answer is not there.
@@ -206,7 +196,7 @@ func TestRemoteChmodDoesNotShortenRead(t *testing.T) {
 // readsAllWhile has others write a file, and reads it under a lock. During the kernel's question
 // for the size something happens, which says whether it did. late: the events of the write come
 // when that gives them out.
-func readsAllWhile(t *testing.T, late bool, during func(cluster testCluster, ino object.InodeID, heard func() bool) bool) {
+func readsAllWhile(t *testing.T, late bool, during func(cluster nodeClient, ino object.InodeID, heard func() bool) bool) {
 	t.Helper()
 	cluster := newCluster(t)
 	dir, server := mountOn(t, cluster, func(o *fs.Options) { o.CacheTTL = time.Nanosecond })
@@ -234,7 +224,7 @@ func readsAllWhile(t *testing.T, late bool, during func(cluster testCluster, ino
 }
 
 // onNextGetattr runs do during the next GetAttr request, and records its result.
-func onNextGetattr(cluster testCluster, do func() bool) *atomic.Bool {
+func onNextGetattr(cluster nodeClient, do func() bool) *atomic.Bool {
 	happened := new(atomic.Bool)
 	asked := sync.OnceFunc(func() { happened.Store(do()) })
 	cluster.SetBefore(func(_ context.Context, op string) error {

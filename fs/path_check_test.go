@@ -19,7 +19,7 @@ import (
 // otherClient changes a new cluster by path.
 type otherClient struct {
 	t       *testing.T
-	cluster testCluster
+	cluster nodeClient
 	mount   *fs.Server
 }
 

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -49,7 +49,7 @@ func TestChownClearsPrivilegesThatWereJustSet(t *testing.T) {
 }
 
 // sharedMount is a mount that other users can reach.
-func sharedMount(t *testing.T, also ...func(*fs.Options)) (string, testCluster) {
+func sharedMount(t *testing.T, also ...func(*fs.Options)) (string, nodeClient) {
 	need.Root(t)
 	dir, cluster, _ := mount(t, func(o *fs.Options) {
 		o.AllowOther = true

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -19,13 +20,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // delayOps delays the given requests, up to their deadline.
-func delayOps(cluster testCluster, d time.Duration, ops ...string) {
+func delayOps(cluster nodeClient, d time.Duration, ops ...string) {
 	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if !slices.Contains(ops, op) {
 			return nil
@@ -41,7 +43,9 @@ func delayOps(cluster testCluster, d time.Duration, ops ...string) {
 
 // The timeout applies to an unresponsive cluster, not to a long flush that makes progress.
 func TestSlowFlushDoesNotTimeOut(t *testing.T) {
-	onlyOnFake(t, "a node takes the ranges in too few requests")
+	need.Long(t)
+	const requests = 17 // three rounds, which together exceed the timeout
+	const size = 2 * requests * api.MaxRanges
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for name, call := range map[string]func(f *os.File) error{
@@ -55,8 +59,8 @@ func TestSlowFlushDoesNotTimeOut(t *testing.T) {
 		"unlock":    func(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) },
 		"read lock": func(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) },
 		"seek":      func(f *os.File) error { _, err := f.Seek(0, unix.SEEK_HOLE); return err },
-		"fallocate": func(f *os.File) error { return unix.Fallocate(int(f.Fd()), 0, 0, 1<<20) },
-		"truncate":  func(f *os.File) error { return os.Truncate(f.Name(), 1) },
+		"fallocate": func(f *os.File) error { return unix.Fallocate(int(f.Fd()), 0, 0, 1) }, // growth would not flush
+		"truncate":  func(f *os.File) error { return os.Truncate(f.Name(), size-2) },
 		"copy": func(f *os.File) error {
 			to := int64(1)
 			_, err := unix.CopyFileRange(int(f.Fd()), nil, int(f.Fd()), &to, 1, 0)
@@ -64,16 +68,20 @@ func TestSlowFlushDoesNotTimeOut(t *testing.T) {
 		},
 	} {
 		dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout, o.MemoryBytes = 8*time.Second, 16<<20 })
-		f, _ := openLog(t, dir, cluster, []byte("old"), os.O_RDWR)
+		f, _ := openLog(t, dir, cluster, bytes.Repeat([]byte("."), size), os.O_RDWR)
 		ok(t, unix.Flock(int(f.Fd()), unix.LOCK_EX))
-		for i := range int64(200) { // 25 rounds of requests
+		for i := range int64(size / 2) {
 			_, err := f.WriteAt([]byte("x"), 2*i)
 			ok(t, err)
 		}
-		delayOps(cluster, 400*time.Millisecond, "write")
+		delayOps(cluster, 3*time.Second, "write")
+		cluster.Calls()
 		wg.Go(func() {
 			if err := call(f); err != nil {
 				t.Errorf("%s: %v", name, err)
+			}
+			if sent := cluster.Calls()["write"]; sent < requests {
+				t.Errorf("%s waited for only %d writes: this shows nothing", name, sent)
 			}
 		})
 	}
@@ -82,7 +90,7 @@ func TestSlowFlushDoesNotTimeOut(t *testing.T) {
 // No signal reaches an exiting process, so it must not wait forever, or once per file. Its data is
 // still sent.
 func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {
-	costlyOnNode(t)
+	need.Long(t)
 	const files, hasty = 400, 6 * time.Second
 	for name, c := range map[string]struct {
 		timeout time.Duration
@@ -132,14 +140,15 @@ func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {
 }
 
 func TestExitWaitsForSlowCluster(t *testing.T) {
-	onlyOnFake(t, "a node takes the ranges in one request")
 	need.Command(t, "perl")
 	dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 12 * time.Second })
-	cluster.PutRaw(root(t, cluster), "f", []byte("...."))
+	const ranges = api.MaxRanges + 1 // so they need a draft
+	cluster.PutRaw(root(t, cluster), "f", bytes.Repeat([]byte(".."), ranges))
 	delayOps(cluster, 6500*time.Millisecond, "draft", "write", "publish")
-	ok(t, child.Run(exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f")))
-	if got := content(t, cluster, "f"); got != "a.b." {
-		t.Errorf("%q", got)
+	const script = `open F, "+<", $ARGV[0] or die; for (1..$ARGV[1]) { syswrite F, "a"; sysseek F, 1, 1 } _exit 0`
+	ok(t, child.Run(exec.Command("perl", "-MPOSIX", "-e", script, dir+"/f", strconv.Itoa(ranges))))
+	if got, calls := content(t, cluster, "f"), cluster.Calls(); got != strings.Repeat("a.", ranges) || calls["publish"] == 0 {
+		t.Errorf("%q after %v", got, calls)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -64,7 +64,7 @@ func losesAppends(o *fs.Options) {
 
 // failingAmidChanges fails the mount's writes, and each time has another client change the file "log" and
 // restore its content. The file's version then says nothing of those writes.
-func failingAmidChanges(t testing.TB, cluster testCluster, kind object.Kind) func(context.Context, string) error {
+func failingAmidChanges(t testing.TB, cluster nodeClient, kind object.Kind) func(context.Context, string) error {
 	return func(ctx context.Context, op string) error {
 		if op != "write" || ctx.Value(elsewhere{}) != nil {
 			return nil

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -34,7 +34,7 @@ func slowWithExpiredTokens(o *fs.Options) {
 }
 
 // appendElsewhere appends as another mount does.
-func appendElsewhere(t testing.TB, cluster testCluster, ino object.InodeID, s string) {
+func appendElsewhere(t testing.TB, cluster nodeClient, ino object.InodeID, s string) {
 	ctx := context.WithValue(context.Background(), elsewhere{}, true)
 	if _, _, err := cluster.Write(ctx, ino, 0, strings.NewReader(s), api.WriteOptions{Append: true}); err != nil {
 		t.Error(err)
@@ -42,7 +42,7 @@ func appendElsewhere(t testing.TB, cluster testCluster, ino object.InodeID, s st
 }
 
 // between runs do before each request op of the mount but the first.
-func between(cluster testCluster, op string, do func()) {
+func between(cluster nodeClient, op string, do func()) {
 	var n atomic.Int64
 	cluster.SetBefore(func(ctx context.Context, o string) error {
 		if o == op && ctx.Value(elsewhere{}) == nil && n.Add(1) > 1 {
@@ -53,7 +53,7 @@ func between(cluster testCluster, op string, do func()) {
 }
 
 // openLog opens the bucket's file "log" of content, for writing unless flags say otherwise.
-func openLog(t testing.TB, dir string, cluster testCluster, content []byte, flags int) (*os.File, object.InodeID) {
+func openLog(t testing.TB, dir string, cluster nodeClient, content []byte, flags int) (*os.File, object.InodeID) {
 	t.Helper()
 	if flags&os.O_RDWR == 0 {
 		flags |= os.O_WRONLY

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -154,29 +153,27 @@ func TestFlushWaitsForReclaimedSpace(t *testing.T) {
 // With no space the file stays unchanged and no draft remains. A log can be rotated, but cannot
 // replace another file.
 func TestFullQuotaAllowsOnlyRenameToNewName(t *testing.T) {
-	onBoth(t, testFullQuotaAllowsOnlyRenameToNewName)
-}
-
-func testFullQuotaAllowsOnlyRenameToNewName(t *testing.T) {
 	dir, cluster, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/good", nil, 0o600))
 	f, ino := openLog(t, dir, cluster, []byte("old"), 0)
 	before, err := cluster.GetAttr(t.Context(), ino)
 	ok(t, err)
-	count := func() int { return 0 } // a node takes both ranges in one request, without a draft
-	if fake, ok := cluster.(*fstest.Fake); ok {
-		count = fake.Inodes
-	}
-	inodes := count()
 	writeAt(t, f, 0, "a")
 	writeAt(t, f, 2, "b")
-	cluster.SetBefore(failing("write", object.KindQuota))
+	var drafted atomic.Bool
+	cluster.SetBefore(func(ctx context.Context, op string) error {
+		drafted.CompareAndSwap(false, cluster.Drafts() > 0)
+		return failing("write", object.KindQuota)(ctx, op)
+	})
 	defer cluster.SetBefore(nil)
 	if err := os.Rename(dir+"/log", dir+"/good"); !errors.Is(err, syscall.EDQUOT) {
 		t.Errorf("a rename over another file: %v", err)
 	}
 	ok(t, os.Rename(dir+"/log", dir+"/log.1"))
-	if after, err := cluster.GetAttr(t.Context(), ino); err != nil || after.Version != before.Version || count() != inodes {
-		t.Errorf("%+v, %v; %d inodes more", after, err, count()-inodes)
+	if after, err := cluster.GetAttr(t.Context(), ino); err != nil || after.Version != before.Version {
+		t.Errorf("%+v, %v", after, err)
+	}
+	if left := cluster.Drafts(); left > 0 || !drafted.Load() {
+		t.Errorf("%d drafts remain; one was seen: %v", left, drafted.Load())
 	}
 }

@@ -188,8 +188,8 @@ func TestAppendRefusedAfterLostResponseIsNotRetried(t *testing.T) {
 
 // An append is stored once, whether its request or its response was lost.
 func TestIndeterminateAppendIsResolved(t *testing.T) {
-	for name, lose := range map[string]func(testCluster, func(context.Context, string) error){
-		"request": testCluster.SetBefore, "response": testCluster.SetAfter,
+	for name, lose := range map[string]func(nodeClient, func(context.Context, string) error){
+		"request": nodeClient.SetBefore, "response": nodeClient.SetAfter,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, cluster, s := mount(t, slowWriteback)

@@ -19,7 +19,7 @@ import (
 // nearItsQuota is a cluster with little room, whose node can die with the reservation that it
 // keeps.
 type nearItsQuota struct {
-	testCluster
+	nodeClient
 	in object.InodeID
 
 	mu     sync.Mutex
@@ -29,7 +29,7 @@ type nearItsQuota struct {
 }
 
 func (c *nearItsQuota) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
-	n, err := c.testCluster.GetRoom(ctx, ino)
+	n, err := c.nodeClient.GetRoom(ctx, ino)
 	if err == nil {
 		n.RoomIn = c.in
 	}
@@ -54,7 +54,7 @@ func (c *nearItsQuota) Write(ctx context.Context, ino object.InodeID, off int64,
 	if lost {
 		return nil, 0, &object.Error{Kind: object.KindQuota}
 	}
-	return c.testCluster.Write(ctx, ino, off, body, o)
+	return c.nodeClient.Write(ctx, ino, off, body, o)
 }
 
 func (c *nearItsQuota) loseNode() {
@@ -66,7 +66,7 @@ func (c *nearItsQuota) loseNode() {
 // nearQuota opens a file of 100 dots where so many bytes are left.
 func nearQuota(t *testing.T, room int64) (*nearItsQuota, *fs.Server, *os.File) {
 	cluster := newCluster(t)
-	c := &nearItsQuota{testCluster: cluster, in: root(t, cluster), room: room}
+	c := &nearItsQuota{nodeClient: cluster, in: root(t, cluster), room: room}
 	dir, s := mountOn(t, c, slowWriteback)
 	f, _ := openLog(t, dir, cluster, []byte(strings.Repeat(".", 100)), 0)
 	return c, s, f
@@ -80,11 +80,11 @@ func TestDraftOutlivesItsReservation(t *testing.T) {
 	writeAt(t, f, 50, "second")
 	c.loseNode()
 	fs.Spill(s)
-	if got := content(t, c.testCluster, "log"); got != strings.Repeat(".", 100) {
+	if got := content(t, c.nodeClient, "log"); got != strings.Repeat(".", 100) {
 		t.Errorf("before the close: %q", got)
 	}
 	ok(t, f.Close())
-	if got := strings.ReplaceAll(content(t, c.testCluster, "log"), ".", ""); got != "firstsecond" {
+	if got := strings.ReplaceAll(content(t, c.nodeClient, "log"), ".", ""); got != "firstsecond" {
 		t.Errorf("after it: %q", got)
 	}
 }
@@ -96,14 +96,14 @@ func TestGrowthOutlivesItsReservation(t *testing.T) {
 	writeAt(t, f, 50, strings.Repeat("x", 50))
 	c.loseNode()
 	ok(t, f.Close())
-	if got := content(t, c.testCluster, "log"); !strings.HasSuffix(got, "x0123456789") {
+	if got := content(t, c.nodeClient, "log"); !strings.HasSuffix(got, "x0123456789") {
 		t.Errorf("%q", got)
 	}
 }
 
 // failingQuota is a cluster with a full quota, whose first requests for a reservation fail.
 type failingQuota struct {
-	testCluster
+	nodeClient
 	in       object.InodeID
 	room     *int64 // set if the disks are low
 	failure  object.Kind
@@ -111,7 +111,7 @@ type failingQuota struct {
 }
 
 func (c *failingQuota) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
-	n, err := c.testCluster.GetRoom(ctx, ino)
+	n, err := c.nodeClient.GetRoom(ctx, ino)
 	if err == nil {
 		n.Room, n.RoomIn = c.room, c.in
 	}
@@ -131,10 +131,10 @@ func TestWriteUnderAQuotaOutwaitsAFailedReservation(t *testing.T) {
 		"low disks": {failure: object.KindUnavailable, room: new(int64(1 << 20))},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.testCluster = newCluster(t)
-			c.in = root(t, c.testCluster)
+			c.nodeClient = newCluster(t)
+			c.in = root(t, c.nodeClient)
 			dir, _ := mountOn(t, c, slowWriteback)
-			f, _ := openLog(t, dir, c.testCluster, []byte("."), 0)
+			f, _ := openLog(t, dir, c.nodeClient, []byte("."), 0)
 			for i := range 2 { // before and after the first response
 				c.failures.Store(1)
 				if _, err := f.WriteAt([]byte("more"), 1); !errors.Is(err, syscall.EDQUOT) {

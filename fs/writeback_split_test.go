@@ -19,7 +19,7 @@ import (
 
 // behindProxy is a cluster behind a proxy that limits request bodies.
 type behindProxy struct {
-	testCluster
+	nodeClient
 	limit   int64
 	refused atomic.Int32
 	passed  atomic.Int32
@@ -40,7 +40,7 @@ func (p *behindProxy) Write(ctx context.Context, ino object.InodeID, off int64, 
 	if o.Append && o.Size%recordSize != 0 {
 		p.torn.Store(true)
 	}
-	return p.testCluster.Write(ctx, ino, off, body, o)
+	return p.nodeClient.Write(ctx, ino, off, body, o)
 }
 
 func TestRequestsShrinkAfterA413(t *testing.T) {
@@ -57,7 +57,7 @@ func TestRequestsShrinkAfterA413(t *testing.T) {
 		"truncate and append":    {os.O_TRUNC | os.O_APPEND, false, string(data)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			proxy := &behindProxy{testCluster: newCluster(t), limit: 100_000}
+			proxy := &behindProxy{nodeClient: newCluster(t), limit: 100_000}
 			if tc.noDrafts {
 				proxy.WithoutDrafts()
 			}
@@ -72,7 +72,7 @@ func TestRequestsShrinkAfterA413(t *testing.T) {
 					ok(t, err)
 				}
 				ok(t, f.Close())
-				if got := content(t, proxy.testCluster, "f"); got != tc.want || proxy.torn.Load() {
+				if got := content(t, proxy.nodeClient, "f"); got != tc.want || proxy.torn.Load() {
 					t.Fatalf("the cluster has %d bytes, want %d; torn records: %t", len(got), len(tc.want), proxy.torn.Load())
 				}
 				if round == 1 && proxy.refused.Load() != refused {
@@ -85,7 +85,7 @@ func TestRequestsShrinkAfterA413(t *testing.T) {
 }
 
 func TestA413ForEverySizeIsAnError(t *testing.T) {
-	proxy := &behindProxy{testCluster: newCluster(t), limit: 100}
+	proxy := &behindProxy{nodeClient: newCluster(t), limit: 100}
 	dir, s := mountOn(t, proxy, slowWriteback)
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
 	if err := os.WriteFile(dir+"/f", make([]byte, 100_000), 0o644); !errors.Is(err, syscall.EFBIG) {
@@ -93,7 +93,7 @@ func TestA413ForEverySizeIsAnError(t *testing.T) {
 	}
 	// Or the unmount would try to flush it.
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
-	if got := content(t, proxy.testCluster, "f"); got != "old" {
+	if got := content(t, proxy.nodeClient, "f"); got != "old" {
 		t.Errorf("the cluster has %d bytes instead of the old content", len(got))
 	}
 	wantLossReported(t, s)
@@ -110,7 +110,7 @@ func TestSplitWriteSurvivesARefusedPart(t *testing.T) {
 		"truncate and append": {os.O_TRUNC | os.O_APPEND, data},
 	} {
 		t.Run(name, func(t *testing.T) {
-			proxy := &behindProxy{testCluster: newCluster(t), limit: 100_000}
+			proxy := &behindProxy{nodeClient: newCluster(t), limit: 100_000}
 			dir, _ := mountOn(t, proxy, slowWriteback)
 			ok(t, os.WriteFile(dir+"/f", []byte(old), 0o644))
 			f, err := os.OpenFile(dir+"/f", os.O_WRONLY|tc.flags, 0)
@@ -124,12 +124,12 @@ func TestSplitWriteSurvivesARefusedPart(t *testing.T) {
 			if err := f.Sync(); err == nil {
 				t.Error("fsync succeeded although the second part was refused")
 			}
-			if got := content(t, proxy.testCluster, "f"); got != old && !strings.HasPrefix(tc.want, got) {
+			if got := content(t, proxy.nodeClient, "f"); got != old && !strings.HasPrefix(tc.want, got) {
 				t.Error("the cluster shows a mix of old and new content")
 			}
 			proxy.failAt.Store(0)
 			ok(t, f.Sync())
-			if got := content(t, proxy.testCluster, "f"); got != tc.want || proxy.torn.Load() {
+			if got := content(t, proxy.nodeClient, "f"); got != tc.want || proxy.torn.Load() {
 				t.Errorf("the cluster has %d bytes, want %d; torn records: %t", len(got), len(tc.want), proxy.torn.Load())
 			}
 		})

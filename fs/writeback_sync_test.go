@@ -18,10 +18,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -155,7 +154,7 @@ func TestUnmountReportsLostWrites(t *testing.T) {
 }
 
 func testUnmountReportsLoss(t *testing.T, statements string) {
-	fstest.RequireFUSE(t)
+	need.FUSE(t)
 	cluster, dir := newCluster(t), t.TempDir()
 	s, err := fs.Mount(t.Context(), fs.Options{Backend: cluster, Bucket: "box", Dir: dir})
 	ok(t, err)

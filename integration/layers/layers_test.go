@@ -17,6 +17,8 @@ const module = "github.com/skshohagmiah/bucketdb"
 // package declares its floor here.
 var floors = map[string]int{
 	"internal/cache":                  0,
+	"internal/testkit/child":          0,
+	"internal/testkit/fstest":         21,
 	"internal/testkit/bubble":         0,
 	"internal/testkit/chunktest":      20,
 	"internal/namehash":               0,
@@ -166,7 +168,6 @@ var floors = map[string]int{
 	"replication/internal/tree/multipart": 73,
 
 	"fs/internal/membuf":    0,
-	"fs/internal/child":     0,
 	"fs/internal/shm":       0,
 	"fs/internal/journal":   19,
 	"fs/internal/arena":     20,
@@ -192,7 +193,6 @@ var floors = map[string]int{
 	"fs/internal/readahead": 20,
 	"fs/internal/dirty":     65,
 	"fs":                    70,
-	"fs/fstest":             80,
 
 	"server/internal/dashboard": 20,
 	"server/api":                60,

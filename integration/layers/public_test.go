@@ -11,7 +11,7 @@ import (
 // shared lists the packages that are not public, and are outside internal only because another top-level directory
 // imports them. They change freely.
 var shared = []string{
-	"cmd/bucketdb/sites", "docs", "fs/fstest",
+	"cmd/bucketdb/sites", "docs",
 	"replication", "replication/control", "replication/namespace", "replication/placement", "replication/recovery",
 	"replication/steward", "replication/transport",
 	"server", "server/auth", "server/s3",

@@ -131,10 +131,8 @@ func testKernels(ctx context.Context, o options) error {
 func (o options) plan(series string, selected []test) plan {
 	p := plan{Kernel: series, Parallel: o.parallel, Deadline: o.deadline}
 	for _, t := range slices.Repeat(selected, o.count) {
-		for _, name := range []string{"BUCKETDB_SEED", "BUCKETDB_TEST_CLUSTER"} {
-			if value, ok := os.LookupEnv(name); ok {
-				t.Env = append(slices.Clip(t.Env), name+"="+value)
-			}
+		if seed, ok := os.LookupEnv("BUCKETDB_SEED"); ok {
+			t.Env = append(slices.Clip(t.Env), "BUCKETDB_SEED="+seed)
 		}
 		if t.Kernels == nil || slices.Contains(t.Kernels, series) {
 			p.Tests = append(p.Tests, t)

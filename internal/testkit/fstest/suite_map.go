@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 )
 
 // Child does the work of a child process, when this is one: a mapping of a

@@ -1,3 +1,4 @@
+// Package fstest checks the behavior that a mounted directory must show, whatever is behind it.
 package fstest
 
 import (
@@ -15,16 +16,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/skshohagmiah/bucketdb/integration/need"
 )
-
-// RequireFUSE skips a test, with the reason, where nothing can be mounted; with
-// BUCKETDB_REQUIRE_ALL=1 it fails it.
-func RequireFUSE(t testing.TB) {
-	t.Helper()
-	need.FUSE(t)
-}
 
 // POSIX checks that dir, an empty directory of a mount, behaves as a
 // filesystem's does. The test binary's TestMain must call Child.

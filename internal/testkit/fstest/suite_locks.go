@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/child"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/child"
 )
 
 // lockKind is one of the three ways to lock a file.
