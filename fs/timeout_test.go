@@ -87,6 +87,28 @@ func TestSlowFlushDoesNotTimeOut(t *testing.T) {
 	}
 }
 
+// decliningRanges is a cluster that takes the ranges of a file only one by one.
+type decliningRanges struct{ nodeClient }
+
+func (decliningRanges) WriteRanges(context.Context, object.InodeID, []api.Range, []byte, api.SetAttr) (*object.Inode, uint64, error) {
+	return nil, 0, &object.Error{Kind: object.KindConflict}
+}
+
+// Each of those writes counts as progress for a writer that waits for memory.
+func TestSlowFlushOfDeclinedRangesDoesNotTimeOut(t *testing.T) {
+	cluster := newCluster(t)
+	dir, _ := mountOn(t, decliningRanges{cluster}, func(o *fs.Options) { slowWriteback(o); o.OpTimeout, o.MemoryBytes = 8*time.Second, 16<<20 })
+	f, _ := openLog(t, dir, cluster, []byte("old"), os.O_RDWR)
+	for i := range int64(25) {
+		writeAt(t, f, 2*i, "x")
+	}
+	delayOps(cluster, 400*time.Millisecond, "write")
+	defer cluster.SetBefore(nil)
+	if n, err := unix.Pwrite(int(f.Fd()), make([]byte, 9<<20), 1<<20); n != 9<<20 {
+		t.Errorf("%d bytes were written: %v", n, err)
+	}
+}
+
 // No signal reaches an exiting process, so it must not wait forever, or once per file. Its data is
 // still sent.
 func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {

@@ -248,6 +248,7 @@ func (s *sender) changeDraft(send func(ctx context.Context) (*object.Inode, erro
 		n, err := send(s.w.draftContext(s.fl.stagingContext(ctx), s.fl))
 		if err == nil {
 			s.fl.noteSpace(n)
+			s.w.sentAt.Store(new(time.Now())) // a declined batch holds its slot for many requests
 		}
 		return err
 	})
