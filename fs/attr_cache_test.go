@@ -73,7 +73,10 @@ func testTreeOperationsSendNoRedundantRequests(t *testing.T, delegated bool) {
 		want = strings.Replace(want, " lookup", " getattr:3 lookup", 1)
 	}
 	costs(t, dir, cluster, want, func(d string) {
+		cluster.HoldEvents(true) // one that overtakes its write's response passes for another client's
 		fill(d)
+		cluster.HoldEvents(false)
+		eventually(t, "the events are heard", cluster.Heard)
 		for i := range files {
 			f, err := os.Open(name(d, i))
 			ok(t, err)
