@@ -32,40 +32,46 @@ func TestKilledClusterOfEachReleaseOpensWhole(t *testing.T) { verifyKilledStores
 func verifyKilledStores(t *testing.T, nodes int) {
 	need.Long(t)
 	need.FUSE(t)
+	var all sync.WaitGroup // they mostly wait for a lease to end
 	for _, release := range released.All() {
-		t.Run(release.Name(), func(t *testing.T) {
-			t.Parallel()
-			s := unpackKilledStore(t, release, nodes)
-			s.launch(t, bin(t))
-			if nodes > 1 {
-				if release != released.Latest {
-					wantNotServing(t, s.alive()[0], "node n3 last ran "+release.Name(), "remove it")
-					wantWords(t, cli(t, s.alive()[0], "cluster", "upgrade"), "n3", release.Name())
-				}
-				eventually(t, "the removal of the dead node", func() bool {
-					_, err := tryCLI(t, s.alive()[0], "cluster", "remove", "n3")
-					return err == nil
-				})
-			}
-			s.awaitReady(t)
-			awaitUpgradeState(t, s.alive(), api.UpgradePending)
-			s.verifyObjects(t)
-			s.verifyReleased(t)
-			verifyInvariants(t, s.alive()[:1])
-
-			s.kill(t)
-			s.launch(t, previousBinary(t))
-			s.awaitReady(t)
-			s.verifyObjects(t)
-
-			s.kill(t)
-			s.launch(t, bin(t))
-			s.awaitReady(t)
-			finishUpgrade(t, s.alive())
-			s.verifyObjects(t)
-			verifyInvariants(t, s.alive()[:1])
-		})
+		all.Go(func() { t.Run(release.Name(), func(t *testing.T) { verifyKilledStore(t, release, nodes) }) })
 	}
+	all.Wait()
+}
+
+func verifyKilledStore(t *testing.T, release released.Release, nodes int) {
+	s := unpackKilledStore(t, release, nodes)
+	first := s.alive()[0]
+	s.launch(t, bin(t))
+	if nodes > 1 {
+		if release != released.Latest {
+			wantNotServing(t, first, "node n3 last ran "+release.Name(), "remove it")
+			wantWords(t, cli(t, first, "cluster", "upgrade"), "n3", release.Name())
+		}
+		check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
+			if out, err := tryCLI(t, first, "cluster", "remove", "n3"); err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			return nil
+		}))
+	}
+	s.awaitReady(t)
+	awaitUpgradeState(t, s.alive(), api.UpgradePending)
+	s.verifyObjects(t)
+	s.verifyReleased(t)
+	verifyInvariants(t, s.alive()[:1])
+
+	s.kill(t)
+	s.launch(t, previousBinary(t))
+	s.awaitReady(t)
+	s.verifyObjects(t)
+
+	s.kill(t)
+	s.launch(t, bin(t))
+	s.awaitReady(t)
+	finishUpgrade(t, s.alive())
+	s.verifyObjects(t)
+	verifyInvariants(t, s.alive()[:1])
 }
 
 // wantNotServing waits until a node refuses a client, for a reason that has all the words.
@@ -169,6 +175,7 @@ func writeKilledStore(t *testing.T, release released.Release, nodes int) (dir st
 	moveToArchiveHost(s.cluster.Nodes...)
 	check(t, s.cluster.Start(t.Context()))
 	check(t, s.cluster.Settled(t.Context(), first, nodes, settleTime))
+	restartWithBuild(t, s.cluster, binary, (*harness.Node).Stop) // nodes that have moved find each other by the map in their tables
 	c := client(t, first, api.ClientOptions{})
 	_, err := c.CreateBucket(t.Context(), killedBucket, "")
 	check(t, err)
@@ -212,6 +219,7 @@ func writeKilledStore(t *testing.T, release released.Release, nodes int) (dir st
 	stop()
 	movers.Wait()
 	check(t, mount.Kill())
+	_ = mount.Wait() // it was killed
 	text, err := json.Marshal(s.moves)
 	check(t, errors.Join(err, os.WriteFile(filepath.Join(s.dir, manifestFile), text, 0o600)))
 	return s.dir
@@ -248,4 +256,28 @@ func (s *killedStore) verifyReleased(t *testing.T) {
 	eventually(t, "the lock", func() bool { return unix.Flock(int(locked.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil })
 	check(t, errors.Join(locked.Close(), mount.Unmount()))
 	bucketFixture(&gateStore{rest: client(t, s.alive()[0], api.ClientOptions{})}, killedBucket).put(t, "claimed/queued", []byte("replaced"))
+}
+
+// The dead node is given up by a recovery, which is the only way if it had the only copy of a chunk.
+func TestKilledClusterIsRecoveredBeforeItServes(t *testing.T) {
+	need.Long(t)
+	s := unpackKilledStore(t, released.Fourth, 3)
+	recover := func(args ...string) { cli(t, s.alive()[0], append([]string{"cluster", "recover"}, args...)...) }
+	s.launch(t, bin(t)) // which records their addresses
+	wantNotServing(t, s.alive()[0], "node n3 last ran")
+	plan, reports := filepath.Join(s.dir, "plan"), []string{}
+	for _, n := range s.alive() {
+		check(t, n.Stop())
+		reports = append(reports, filepath.Join(s.dir, n.ID+".report"))
+		recover("--metadata", n.Metadata(), "--report", reports[len(reports)-1])
+	}
+	recover(append([]string{"--lost", "n3", "--plan", plan}, reports...)...)
+	for _, n := range s.alive() {
+		recover("--metadata", n.Metadata(), "--plan", plan, "--force")
+	}
+	s.launch(t, bin(t))
+	s.awaitReady(t)
+	awaitUpgradeState(t, s.alive(), api.UpgradePending)
+	s.verifyObjects(t)
+	verifyInvariants(t, s.alive()[:1])
 }

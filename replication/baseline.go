@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -20,6 +21,13 @@ type administerKey struct{}
 // Without it, nobody could end a hold, so Open fails at one.
 func WithAdministration(ctx context.Context, administer func(*Node)) context.Context {
 	return context.WithValue(ctx, administerKey{}, administer)
+}
+
+// IsOutdated reports whether a stopped node's store has formats from before the previous release.
+func IsOutdated(cfg Config) bool {
+	dir := cfg.dir()
+	ident, err := datadir.ReadIdentity(dir.FS, dir.MetadataPath)
+	return err == nil && ident != nil && ident.Version < formats.Baseline.Directory()
 }
 
 // setOutdated records whether the cluster is below the baseline. If it is, nodes of earlier releases
@@ -70,7 +78,7 @@ func (n *Node) awaitBaseline(ctx context.Context) error {
 
 const (
 	heldInServer = "Run 'bucketdb cluster upgrade hold --undo', after which nodes can return only to " + formats.PreviousRelease +
-		", or start them with their earlier release again"
+		", or start them with their earlier release again. A store without users needs --allow-anonymous for that command"
 	heldInLibrary = "Open it with the earlier release, end the hold there with HoldUpgrade(ctx, false), and leave Config.HoldUpgrade " +
 		"unset. Once this release has opened it, the store can return only to " + formats.PreviousRelease
 )

@@ -192,7 +192,7 @@ func (a *app) recoverPlan(ctx context.Context, cfg replication.Config, f *recove
 		if err != nil {
 			return nil, object.Errorf(object.KindOf(err), "%s: %w", f.plan, err)
 		}
-		return p, needed(p)
+		return p, needed(cfg, p)
 	}
 	if p, err := replication.Recovering(cfg); err != nil || p != nil {
 		return p, err
@@ -201,12 +201,13 @@ func (a *app) recoverPlan(ctx context.Context, cfg replication.Config, f *recove
 	if err != nil {
 		return nil, err
 	}
-	return p, needed(p)
+	return p, needed(cfg, p)
 }
 
-// needed refuses what the cluster does by itself.
-func needed(p *recovery.Plan) error {
-	if p.Needed() {
+// needed refuses what the cluster does by itself. One that has yet to serve after an upgrade cannot
+// remove a node that had the only copy of a chunk.
+func needed(cfg replication.Config, p *recovery.Plan) error {
+	if p.Needed() || len(p.Lost) > 0 && replication.IsOutdated(cfg) {
 		return nil
 	}
 	return object.Errorf(object.KindInvalid, "every partition still has a majority: start the surviving nodes, and remove the lost ones with `bucketdb cluster remove`")

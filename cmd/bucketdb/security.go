@@ -73,13 +73,16 @@ func (s *serverFlags) requiresAuth(logger *slog.Logger) (bool, error) {
 
 // provideRoot gives the cluster root's credentials and stores them in the node's file, if need be in the
 // background until end is called. Every node does that, since other users of its machine need a key.
-func (s *serverFlags) provideRoot(ctx context.Context, node *replication.Node, logger *slog.Logger, failed chan<- error) (end func(), err error) {
+func (s *serverFlags) provideRoot(ctx context.Context, node *replication.Node, logger *slog.Logger) (end func(), err error) {
 	ensure := func(ctx context.Context) error { return s.ensureRoot(ctx, node, logger) }
 	if s.asks || s.s3 != "" {
-		return ensureAfterUpgrade(ctx, upgradePoll, logger, ensure, failed)
+		return func() {}, ensure(ctx)
 	}
-	return ensureEventually(ctx, upgradePoll, logger, ensure), nil
+	return ensureEventually(ctx, rootRetry, logger, ensure), nil
 }
+
+// rootRetry is how often a node tries to store the root credentials.
+const rootRetry = 5 * time.Second
 
 // ensureEventually calls ensure, and repeats that in the background until it succeeds or end is called.
 // A node whose owner needs no key must start without one: with a full disk, it is there to delete data.
@@ -160,38 +163,6 @@ func (s *serverFlags) announceSecret(secret string) {
 	default:
 		fmt.Fprintf(s.out, "%s is shown only once and stored in %s:\n%s\n", subject, path, secret)
 	}
-}
-
-// upgradePoll is how often a node checks whether all nodes support users.
-const upgradePoll = 5 * time.Second
-
-// ensureAfterUpgrade calls ensure. If some node is too old to support users (KindVersion), it
-// retries in the background until end is called, and sends other errors to failed. Meanwhile this
-// node runs but refuses all clients, so that the rolling upgrade can continue.
-func ensureAfterUpgrade(ctx context.Context, interval time.Duration, logger *slog.Logger, ensure func(context.Context) error, failed chan<- error) (end func(), err error) {
-	if err = ensure(ctx); !object.IsKind(err, object.KindVersion) {
-		return func() {}, err
-	}
-	logger.Warn("the node refuses all requests until every node of the cluster is upgraded: credentials cannot be created before that", "error", err)
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			if wait.Sleep(ctx, interval) != nil {
-				return
-			}
-			err := ensure(ctx)
-			if object.IsKind(err, object.KindVersion) {
-				continue
-			}
-			if err != nil && ctx.Err() == nil {
-				failed <- err
-			}
-			return
-		}
-	}()
-	return func() { cancel(); <-done }, nil
 }
 
 // isTransient reports whether a retry may succeed.

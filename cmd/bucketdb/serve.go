@@ -277,7 +277,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	if err != nil {
 		return err
 	}
-	served := make(chan error, 3)
+	served := make(chan error, 2)
 	go func() { served <- srv.Serve(ln) }()
 	db, err := bucketdb.Open(replication.WithAdministration(ctx, srv.AttachForUpgrade), cfg)
 	if err != nil && ctx.Err() != nil && !object.IsKind(err, object.KindInvalid) { // wrong settings are wrong all the same
@@ -293,7 +293,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	if err := s.limits.ensure(ctx, db.Node()); err != nil {
 		return errors.Join(err, s.stop(srv, logger), db.Close())
 	}
-	endRoot, err := s.provideRoot(ctx, db.Node(), logger, served)
+	endRoot, err := s.provideRoot(ctx, db.Node(), logger)
 	if err != nil {
 		return errors.Join(err, s.stop(srv, logger), db.Close())
 	}

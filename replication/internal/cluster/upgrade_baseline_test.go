@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -189,6 +190,7 @@ func TestOutdatedStoreObeysAHold(t *testing.T) {
 						Must(t, admin.FinishUpgrade(t.Context()))
 					}
 					n := wantServing(t, want, s)[0]
+					wantEntriesOf(t, 22, n)
 					if ran := n.Parts.Upgrade.Describe().Ran; ran > UpgradeAfter/2 {
 						t.Errorf("the wait counts as %s of running time", ran)
 					}
@@ -240,8 +242,47 @@ func TestDeadNodeIsRemovedBelowTheBaseline(t *testing.T) {
 				starts := upgradeAll(t, nodes[:count-1]...)
 				starts[0].wantWaiting(t, "node "+dead.Config.NodeID+" last ran", "remove it")
 				WaitFor(t, "the removal", func() bool { return starts[0].admin.Load().Remove(t.Context(), dead.Config.NodeID) == nil })
-				wantServing(t, formats.PreviousProtocol, starts...)
+				wantEntriesOf(t, outdated, wantServing(t, formats.PreviousProtocol, starts...)[0])
 			})
 		})
 	}
+}
+
+// wantEntriesOf checks that no entry from before the finish has a field that an older protocol lacks.
+func wantEntriesOf(t *testing.T, protocol uint64, n *Node) {
+	t.Helper()
+	schema, checked := SchemaOf(t, protocol), 0
+	logs, _ := logsOf(t, n)
+	for _, p := range logs {
+		for _, e := range p.Entries {
+			if cmd, err := namespace.DecodeCommand(e.Data); err == nil && formats.Baseline.In(cmd.Protocol) {
+				break
+			}
+			if unknown := schema.UnknownIn(t, protocol, e.Data); len(unknown) > 0 {
+				t.Errorf("entry %d of partition %d has %q", e.Index, p.Partition, unknown)
+			}
+			checked++
+		}
+	}
+	if checked == 0 {
+		t.Error("the logs have no entry from before the finish")
+	}
+}
+
+func TestOutdatedClusterIsRecoveredFromALostMajority(t *testing.T) {
+	need.Long(t)
+	sim.Run(t, func(t *testing.T) {
+		nodes := outdatedCluster(t, 3)
+		storeIntent(t, nodes[0], formats.PreviousProtocol, "held")
+		AwaitApplied(t, nodes...)
+		CloseAll(t, nodes...)
+		cfg := nodes[0].Config
+		cfg.Env.Protocol = formats.Protocol
+		Must(t, replication.Recover(t.Context(), cfg.Config, PlanOf(t, []control.NodeID{"n2", "n3"}, ReportOf(t, cfg))))
+		s := upgradeAll(t, nodes[0])[0]
+		s.wantWaiting(t, "hold --undo")
+		Must(t, s.admin.Load().HoldUpgrade(t.Context(), false))
+		n := wantServing(t, formats.PreviousProtocol, s)[0]
+		WaitFor(t, "the recount", n.Parts.Cluster.Recounted)
+	})
 }

@@ -103,6 +103,8 @@ func (svc *Service) Remove(ctx context.Context, mut txn.Mutation, node string) e
 	switch n := s.Node(control.NodeID(node)); {
 	case n == nil || !n.Gone:
 		return err
+	case !s.Floor.Has(formats.Baseline):
+		return fmt.Errorf("%w. If that lasts and the node is lost for good, stop the others, and use 'bucketdb cluster recover --lost %s'", err, node)
 	case slices.ContainsFunc(s.Layouts, func(l *control.Layout) bool { return l.Width > present }):
 		return fmt.Errorf("%w. Only %d nodes are left, which are too few to rebuild all data: "+
 			"add nodes under new names, or give the buckets a narrower scheme", err, present)
