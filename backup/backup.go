@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -160,6 +161,12 @@ func dateBy(cluster api.Cluster) time.Time {
 func (r *run) describe(ctx context.Context) error {
 	cluster, err := r.client.Cluster(ctx)
 	if err != nil {
+		return err
+	}
+	if u := cluster.Upgrade; u == nil && !cluster.Old || u != nil && !formats.Baseline.In(u.Protocol) {
+		return object.Errorf(object.KindVersion, "the cluster has not finished an upgrade to %s: back it up with its own release", formats.PreviousRelease)
+	}
+	if err := r.dir.raiseFormat(); err != nil {
 		return err
 	}
 	r.head = Header{Format: format, Cluster: cluster.Cluster, Started: dateBy(cluster), DateDoubted: cluster.Time.IsZero() && len(cluster.ClockWarnings) > 0}

@@ -45,7 +45,8 @@ type Dir struct {
 	key    *Key       // nil if it is not encrypted
 	root   *os.File   // the directory itself
 	closer io.Closer  // closes root, and unlocks it if this is the writer
-	saving sync.Mutex // gives each configuration its own name
+	saving sync.Mutex // gives each configuration its own name, and guards isFlat
+	isFlat bool       // the writer has yet to raise its format
 }
 
 // DirOptions are the options of OpenWith and CreateWith.
@@ -116,7 +117,22 @@ func (d *Dir) create() error {
 	if err := d.prepare(); err != nil || found == format {
 		return err
 	}
-	return replaceFile(filepath.Join(d.path, formatFile), nil, fmt.Appendln(nil, format))
+	if d.isFlat = true; len(names) > 0 { // earlier releases can continue it until a backup begins
+		return nil
+	}
+	return d.raiseFormat()
+}
+
+// raiseFormat makes releases without the newest format refuse the directory.
+func (d *Dir) raiseFormat() error {
+	d.saving.Lock()
+	defer d.saving.Unlock()
+	if !d.isFlat {
+		return nil
+	}
+	err := replaceFile(filepath.Join(d.path, formatFile), nil, fmt.Appendln(nil, format))
+	d.isFlat = err != nil
+	return err
 }
 
 // identify checks that the key is the directory's, and returns its format.

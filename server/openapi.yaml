@@ -732,7 +732,7 @@ paths:
       operationId: rememberRemovals
       summary: Remember access keys that another cluster has removed
       description: >-
-        Requires an administrator, and a finished upgrade. The cluster then refuses to add these keys. It removes none.
+        Requires an administrator. The cluster then refuses to add these keys. It removes none.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Removals"}}}}
       responses:
         "204": {description: Stored}
@@ -762,7 +762,7 @@ paths:
       operationId: changeSite
       summary: Set the configuration key, mirror all buckets, or accept a site
       description: >-
-        Requires an administrator, and a finished upgrade. A step changes no bucket, so a switch of sites also promotes or demotes each.
+        Requires an administrator. A step changes no bucket, so a switch of sites also promotes or demotes each.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SiteChange"}}}}
       responses:
         "204": {description: Stored}
@@ -1258,7 +1258,7 @@ paths:
       summary: Rename an entry, and leave a whiteout at its old name
       description: >-
         This is renameat2(2) with `RENAME_WHITEOUT`. The whiteout is a character device 0:0 with mode 0, and appears atomically with the
-        rename. Returns 400 with `exchange`, and 501 until every node is upgraded.
+        rename. Returns 400 with `exchange`.
       parameters:
         - {name: Prefer, in: header, description: Respond with the inodes that have changed, schema: {type: string, enum: [return=representation]}}
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/WhiteoutRequest"}}}}
@@ -1839,7 +1839,7 @@ paths:
       operationId: changeUser
       summary: Rename, disable or enable a user
       description: >-
-        Requires a finished upgrade. A renamed user keeps its keys, roles and limits, but no bucket and no session.
+        A renamed user keeps its keys, roles and limits, but no bucket and no session.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/UserChange"}}}}
       responses:
         "204": {description: Changed}
@@ -1950,7 +1950,7 @@ paths:
       operationId: renameProvider
       summary: Rename an identity provider, and so its users
       description: >-
-        Requires a finished upgrade. The users keep their limits, but no bucket and no session.
+        The users keep their limits, but no bucket and no session.
       requestBody: {required: true, content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}}
       responses:
         "204": {description: Renamed}
@@ -2102,7 +2102,7 @@ paths:
       operationId: setLimits
       summary: Change the limits of a user, of a provider's rules, or the default
       description: >-
-        Name either a user, or a provider and the claims of one of its rules. Limits that the request does not mention stay. Requires a finished upgrade.
+        Name either a user, or a provider and the claims of one of its rules. Limits that the request does not mention stay.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LimitsChange"}}}}
       responses:
         "204": {description: The limits are set}

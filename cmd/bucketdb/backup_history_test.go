@@ -328,6 +328,14 @@ func TestBackupContinuesFormat1InFormat2(t *testing.T) {
 	s.ok("backup", "create", dir, "box", "--format", "2")
 	s.toFormat(dir, "1")
 	s.fails(exitFailure, "format 1 can be read, but not written", "backup", "create", dir, "box", "--format", "1")
+	outdated := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		real := httptest.NewRecorder()
+		node.ServeHTTP(real, r)
+		maps.Copy(w.Header(), real.Header())
+		w.WriteHeader(real.Code)
+		_, _ = w.Write(bytes.ReplaceAll(real.Body.Bytes(), []byte(`"protocol":25`), []byte(`"protocol":23`)))
+	})
+	outdated.fails(exitFailure, "has not finished an upgrade to 0.5.0", "backup", "create", dir, "box")
 	flat := strings.Fields(s.ok("backup", "list", dir))[0]
 	if got := s.Shell(dir, `cat snapshots/box/* | grep -c '"format":1'; ls`); got != "1\ndata\nextract.py\nsnapshots\n" {
 		t.Errorf("the directory has %s", got)

@@ -57,7 +57,7 @@ func (c *Client) Limits(ctx context.Context) (l LimitsList, err error) {
 	return l, c.doJSON(ctx, &call{op: "limits", method: "GET", path: "/limits"}, &l)
 }
 
-// SetLimits changes limits. It fails with KindVersion while the cluster's upgrade is not finished.
+// SetLimits changes limits.
 func (c *Client) SetLimits(ctx context.Context, change LimitsChange) error {
 	return c.change(ctx, &call{op: "set limits", method: "PATCH", path: "/limits"}, change)
 }

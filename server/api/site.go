@@ -169,8 +169,7 @@ func (c *Client) Site(ctx context.Context) (s Site, err error) {
 	return s, err
 }
 
-// ChangeSite changes the cluster's part in mirrors of all buckets. It fails with KindVersion while
-// the cluster's upgrade is not finished.
+// ChangeSite changes the cluster's part in mirrors of all buckets.
 func (c *Client) ChangeSite(ctx context.Context, change SiteChange) error {
 	return c.change(ctx, siteCall("change site", "PATCH", "/site"), change)
 }

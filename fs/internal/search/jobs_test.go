@@ -242,7 +242,7 @@ func (j *job) deleteVersion() bool {
 	left = slices.DeleteFunc(left, func(v api.Version) bool { return string(v.Object.Key) != key })
 	// A marker that listings only imply goes with the last version.
 	dir, _ := path.Split(strings.TrimPrefix(key, j.arena.prefix))
-	implied := j.has(upgrades) || j.has(mirrors) || !slices.Contains(model.FixedDirs[:], dir)
+	implied := j.has(mirrors) || !slices.Contains(model.FixedDirs[:], dir)
 	if j.vet("listing versions", err) && versionIDs(left) != versionIDs(want) && (!implied || len(left) > 0 || len(want) > 1 || !want[0].Marker) {
 		j.failf(rule, "%s had %s, and without %s it has %s", key, versionIDs(versions), versions[i].ID, versionIDs(left))
 	}

@@ -9,9 +9,14 @@ import (
 // These match the breaks that this release makes on purpose, each of which has its step in the changelog.
 // Empty them when the release is described.
 var (
-	droppedGo     = []string{}
-	droppedJSON   = []string{}
-	droppedServed = []string{}
+	droppedGo = []string{
+		`api\.((Max)?Batch\w*|SeenState|Header(Overtakes|SavesVersions)|DelegatedCreate\.SavesVersions|DelegatedCreated\.Claimed): removed`,
+		`Client\)\.(ApplyBatch|SetLandmark): removed`,
+		`Worker\)\.OutliveOldKeeper: removed`,
+		`recount\.Status\.WaitsForUpgrade: removed`,
+	}
+	droppedJSON   = []string{`^JSON of server/api\.Batch`}
+	droppedServed = []string{`^route \w+ /fs/(delegations/|dirs/\{\}/delegation )`}
 )
 
 // report fails the test for each break that no pattern matches, and for each pattern that matches none.

@@ -57,8 +57,9 @@ func (s *Service) Register(handle rest.Router) {
 // refuseBatch is POST /fs/delegations/batch. Its sender drops the queued calls after most errors, but keeps
 // them while the cluster is unavailable.
 func refuseBatch(*gin.Context) error {
-	return object.Errorf(object.KindUnavailable, "this node does not take the writeback batches of release 0.4.0: "+
-		"return a node to 0.5.0 until the mount has stored its queue, and then bring the mount to 0.5.0 or later")
+	return object.Errorf(object.KindUnavailable, "this node does not take the writeback batches that a mount queues if it runs 0.4.0, "+
+		"or started before the upgrade to 0.5.0 was finished: return a node to 0.5.0 until the mount has stored its queue, "+
+		"and then mount again with 0.5.0 or later")
 }
 
 // requireHolder returns the caller's holder, for the routes that need one.

@@ -3,7 +3,6 @@ package objects
 import (
 	"net/http"
 	"net/url"
-	"slices"
 
 	"github.com/gin-gonic/gin"
 
@@ -167,26 +166,12 @@ func (s *Service) listUploads(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "list uploads", name, "")
 	}
-	full := len(uploads) == limit
-	if full {
-		uploads = wholeKeys(uploads)
-	}
 	out := api.UploadList{Uploads: make([]api.Upload, len(uploads))}
 	for i, u := range uploads {
 		out.Uploads[i] = uploadOf(u)
 	}
-	if full {
+	if len(uploads) == limit {
 		out.Cursor = wire.EncodeCursor(uploads[len(uploads)-1].Cursor())
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
-}
-
-// wholeKeys leaves the uploads of a page's last key to the next page, unless there is no other key.
-// An older node, which may serve that page, continues after the whole key.
-func wholeKeys(uploads []replication.Upload) []replication.Upload {
-	last := uploads[len(uploads)-1].Key
-	if end := slices.IndexFunc(uploads, func(u replication.Upload) bool { return u.Key == last }); end > 0 {
-		return uploads[:end]
-	}
-	return uploads
 }

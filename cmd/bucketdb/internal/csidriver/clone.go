@@ -115,7 +115,7 @@ func (c *controller) restore(ctx context.Context, client *api.Client, cl *clone,
 	if !cl.begun && max(size.GetRequiredBytes(), size.GetLimitBytes()) > 0 {
 		trial := o
 		trial.DryRun = true
-		// If this fails, as in an older cluster, the size is checked once the clone is complete.
+		// If this fails, the size is checked once the clone is complete.
 		plan, _ := client.RunRestore(ctx, cl.from.bucket, cl.from.name, trial, nil)
 		if _, err := fitting(size, plan.Usage); err != nil {
 			return err

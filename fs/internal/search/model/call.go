@@ -135,8 +135,6 @@ type Call struct {
 	Destroys bool
 	// Versioned says that versioning was enabled before the call began.
 	Versioned bool
-	// Upgrading says that a node may not have finished its upgrade by then.
-	Upgrading bool
 
 	Entries map[string]Number
 	Sizes   []Size

@@ -209,16 +209,13 @@ func (t *state) remove(s *step, at name) Result {
 		n.unlinked = s.End
 	}
 	if t.names = without(t.names, at); !t.isSaved(s, at, n) {
-		if !s.Upgrading {
-			return never
-		}
-		n.keptAs = t.versionKey(at)
+		return never
 	}
 	if r := t.change(s, i, n); r != Succeeded || n.Links > 0 || s.lastUse[n.Number] > s.Start {
 		return r
 	}
 	t.nodes = without(t.nodes, i) // so that the orders which differ only in it are one
-	return successIf(n.keptAs == "" || s.nextAudit.hasVersion(n.keptAs, n.Data))
+	return Succeeded
 }
 
 func (t *state) rename(s *step, from, to name) Result {
@@ -233,7 +230,7 @@ func (t *state) rename(s *step, from, to name) Result {
 		return Succeeded
 	case t.contains(moved, to.dir), s.Exchange && t.contains(other, from.dir):
 		return never
-	case s.Exchange && n.Type == t.nodes[other].Type && !s.Upgrading && !(t.isSaved(s, from, n) && t.isSaved(s, to, t.nodes[other])):
+	case s.Exchange && n.Type == t.nodes[other].Type && !(t.isSaved(s, from, n) && t.isSaved(s, to, t.nodes[other])):
 		return never
 	case s.Exchange:
 		t.names = with(with(t.names, from, other), to, moved)
@@ -248,7 +245,7 @@ func (t *state) rename(s *step, from, to name) Result {
 			return r
 		}
 	}
-	if n.follows != anyKey && n.follows == t.versionKey(from) && !s.Upgrading && !t.isSaved(s, from, n) {
+	if n.follows != anyKey && n.follows == t.versionKey(from) && !t.isSaved(s, from, n) {
 		return never
 	}
 	t.names, n.follows = with(without(t.names, from), to, moved), follows

@@ -23,7 +23,6 @@ type node struct {
 	written  writes // by such calls
 	unlinked int64  // the end of the call that has removed its last name, for RuleLateLink
 	born     string // its first name
-	keptAs   string // the key of which it is a noncurrent version during an upgrade, when that changes with it
 	follows  string // the key at which it has replaced a version, so that name is not temporary
 }
 
@@ -165,5 +164,5 @@ func (t *state) audit(found *Tree) string {
 			return key + " has another inode number"
 		}
 	}
-	return t.auditVersions(found)
+	return ""
 }

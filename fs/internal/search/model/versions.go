@@ -1,7 +1,6 @@
 package model
 
 import (
-	"fmt"
 	"slices"
 )
 
@@ -40,17 +39,6 @@ func (t *state) isSaved(s *step, at name, n node) bool {
 func (t *state) keepContent(s *step, at name, file id) bool {
 	n := t.nodes[file]
 	return !s.Versioned || t.names[at] != file || n.Links != 1 || s.nextAudit.hasVersion(t.versionKey(at), n.Data)
-}
-
-// auditVersions describes a version that is missing, or returns "". These have lost a name, and could still
-// change through other names and descriptors.
-func (t *state) auditVersions(found *Tree) string {
-	for _, n := range t.nodes {
-		if n.keptAs != "" && !found.hasVersion(n.keptAs, n.Data) {
-			return fmt.Sprintf("%s lacks the version %s", n.keptAs, Describe(n.Data))
-		}
-	}
-	return ""
 }
 
 // noteAudits gives each step the first versions that were read after it, unless a Reset comes first. The

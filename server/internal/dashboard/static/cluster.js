@@ -76,7 +76,6 @@ function healthLine({ state, problems }, faults) {
 
 // judge says in one sentence how the cluster is, the worst first.
 function judge({ health, nodes, progress: p, tolerance, mirrors, outbound, faults = [], clock_warnings: clocks, failing_schedules: failing = [], failing_jobs: failingJobs, paused_jobs: pausedJobs }) {
-  if (!health) return ["busy", "This node runs an older release. Run “bucketdb cluster status” for the cluster's health."];
   if (health.state !== "good") return healthLine(health, faults.filter((f) => f.peer || nodes.some((n) => n.id === f.node && n.reachable)));
   const silent = nodes.filter((n) => ["up", "draining"].includes(n.state) && !n.reachable).map((n) => n.id);
   if (silent.length) return ["warn", `${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.`];
@@ -114,7 +113,7 @@ function limitText({ read_limit: reads, write_limit: writes } = {}) {
 }
 
 /**
- * zonesOf says how many zone failures the cluster survives, and why. Both are "" for a lone node and an older release.
+ * zonesOf says how many zone failures the cluster survives, and why. Both are "" for a lone node.
  * @param {{nodes: {state: string, zone?: string}[], tolerance?: Tolerance}} cluster
  * @returns {{survives: string, why: string}}
  */
@@ -200,7 +199,7 @@ function nodeCard(id, mayChange) {
     used.classList.toggle("much", percent(total - free) >= 90);
     used.setAttribute("aria-valuenow", Math.round(percent(total - free)));
     used.hidden = room.hidden = disk.hidden = !total;
-    setText(room, n.stored ? `${bytes(storedBy(n))} used, of which ${bytes(n.stored.metadata_bytes)} metadata` : "Use unknown: still measuring, or an older release");
+    setText(room, n.stored ? `${bytes(storedBy(n))} used, of which ${bytes(n.stored.metadata_bytes)} metadata` : "Use unknown: still measuring");
     setText(disk, `Disk: ${bytes(free)} free of ${bytes(total)}${n.stored ? `, ${bytes(rest)} other` : ""}`);
     used.setAttribute("aria-label", disk.textContent);
     setText(note, [n.problem, n.note, n.chunks.bytes_to_go > 0 && `${bytes(n.chunks.bytes_to_go)} to be copied here`, n.chunks.corrupt > 0 && `${count(n.chunks.corrupt, "damaged copy", "damaged copies")} quarantined`]
