@@ -1,7 +1,10 @@
 package integration
 
 import (
+	"fmt"
 	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
@@ -76,7 +79,9 @@ func (b upgradeBase) upgrade(t *testing.T, c *harness.Cluster) {
 	}
 	if b.held {
 		wantNotServing(t, c.Nodes[0], "hold --undo")
-		wantWords(t, cli(t, c.Nodes[0], "cluster", "upgrade"), api.UpgradeHeld)
+		wantWords(t, cli(t, c.Nodes[0], "cluster", "upgrade"), api.UpgradeHeld, "serves nothing", "can return to 0.3.0", "hold --undo")
+		_, err := s3Client(c.Nodes[0].S3, api.NewCredentials()).ListBuckets(t.Context(), nil, func(o *s3.Options) { o.RetryMaxAttempts = 1 })
+		wantWords(t, fmt.Sprint(err), "503", "hold --undo")
 		cli(t, c.Nodes[0], "cluster", "upgrade", "hold", "--undo")
 	}
 	check(t, c.Ready(t.Context()))

@@ -37,7 +37,9 @@ func (n *Node) setOutdated(outdated bool) {
 	if outdated = outdated && n.cfg.versions[1] >= formats.Protocol; outdated { // a test may play an earlier release
 		reason = new(upgrade.Unfinished + ": start all nodes with " + formats.Release + ", or none")
 	}
-	n.outdated.Store(outdated)
+	if !n.outdated.Swap(outdated) && outdated {
+		n.log.Warn(upgrade.Unfinished + ": " + upgrade.WaysOn)
+	}
 	n.cluster.Net.RefuseOlder(reason)
 }
 

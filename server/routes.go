@@ -70,6 +70,7 @@ func (s *Server) Attach(node *replication.Node) {
 // upgradeRoutes are those of a node that waits for the upgrade of an older store.
 var upgradeRoutes = []string{
 	"GET /cluster", "GET /cluster/nodes", "GET /cluster/partitions", "GET /cluster/settings", "DELETE /cluster/nodes/:node",
+	"GET /metrics", "GET /diagnosis",
 	"GET /cluster/upgrade", "POST /cluster/upgrade/finish", "PUT /cluster/upgrade/hold", "DELETE /cluster/upgrade/hold",
 }
 

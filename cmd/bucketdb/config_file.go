@@ -63,9 +63,6 @@ func readConfig(path string, known []string) (map[string]setting, error) {
 	for _, s := range list {
 		name := strings.ToLower(s.name)
 		if !slices.Contains(known, name) {
-			if err := textfile.CheckYAMLSpaces(text); err != nil {
-				return nil, fmt.Errorf("config file %s: %w", path, err)
-			}
 			return nil, fmt.Errorf("%s: line %d: unknown setting %q; the settings are: %s", path, s.line, s.name, strings.Join(known, ", "))
 		}
 		if _, twice := settings[name]; twice {
@@ -93,6 +90,9 @@ func errNested(name string) error {
 }
 
 func parseYAML(text []byte) (settings []setting, err error) {
+	if err := textfile.CheckTrimmedYAMLSpaces(text); err != nil {
+		return nil, err
+	}
 	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var doc yaml.Node
 		if err := d.Decode(&doc); errors.Is(err, io.EOF) {
@@ -102,8 +102,7 @@ func parseYAML(text []byte) (settings []setting, err error) {
 		}
 		root := doc.Content[0]
 		if root.Kind != yaml.MappingNode && root.ShortTag() != "!!null" {
-			return nil, cmp.Or(textfile.CheckYAMLSpaces(text),
-				fmt.Errorf(`line %d: write settings as "name: value", with a space after the colon`, root.Line))
+			return nil, fmt.Errorf(`line %d: write settings as "name: value", with a space after the colon`, root.Line)
 		}
 		for pair := range slices.Chunk(root.Content, 2) {
 			s, err := yamlSetting(pair[0].Value, pair[len(pair)-1])

@@ -19,6 +19,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
@@ -140,7 +141,8 @@ func flushAndUnmount(ctx context.Context, dir string, lazy bool, limit time.Dura
 	if !lazy {
 		if err != nil && !errors.Is(err, errCannotAsk) {
 			return cli.Advise(fmt.Errorf("unmount %s: not all of its data is stored: %w", dir, err),
-				"It is still mounted, and its log names the files. Try again, or use --lazy to unmount in any case.")
+				"It is still mounted, and its log names the files. If it started before the cluster's upgrade to %s was finished, "+
+					"return a node to that release. Try again, or use --lazy to unmount and lose that data.", formats.PreviousRelease)
 		}
 		root.Close() // it would keep the mount busy
 		if err := unmount(ctx, dir, false); err != nil {

@@ -278,6 +278,10 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 		return err
 	}
 	served := make(chan error, 2)
+	if s3ln != nil {
+		gateway := s3.New(srv, s3.Options{Domains: s.s3Domains})
+		go func() { served <- gateway.Serve(s3ln) }()
+	}
 	go func() { served <- srv.Serve(ln) }()
 	db, err := bucketdb.Open(replication.WithAdministration(ctx, srv.AttachForUpgrade), cfg)
 	if err != nil && ctx.Err() != nil && !object.IsKind(err, object.KindInvalid) { // wrong settings are wrong all the same
@@ -299,9 +303,6 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	}
 	srv.Metrics().MustRegister(db.LifecycleMetrics()...)
 	srv.Attach(db.Node())
-	if s3ln != nil {
-		go func() { served <- s.serveS3(s3ln, srv) }()
-	}
 	s.announceSecret(db.JoinToken())
 	logger.Info("ready", "api", scheme+"://"+ln.Addr().String(), "node", s.id, "metadata", cfg.MetadataPath, "storage", s.storage,
 		"version", formats.Release, "took", time.Since(start).Round(time.Millisecond))
@@ -394,11 +395,6 @@ func addressOf(ln net.Listener) string {
 		return ""
 	}
 	return ln.Addr().String()
-}
-
-// serveS3 serves the gateway, where there is one, until the server's end.
-func (s *serverFlags) serveS3(ln net.Listener, srv *server.Server) error {
-	return s3.New(srv, s3.Options{Domains: s.s3Domains}).Serve(ln)
 }
 
 // reachable reports whether other machines reach a port that asks for credentials.

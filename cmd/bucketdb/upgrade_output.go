@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -18,7 +19,10 @@ func (a *app) printUpgrade(u api.Upgrade) error {
 		fmt.Fprintf(w, "protocol\t%d\n", u.Protocol)
 	}
 	fmt.Fprintf(w, "way back\t%s\n", wayBackText(u))
-	if u.State != api.UpgradeFinished {
+	if isWaiting(u) {
+		fmt.Fprintf(w, "waiting\t%s\n", waitingText)
+		fmt.Fprintf(w, "next\t%s\n", wayOnText(u))
+	} else if u.State != api.UpgradeFinished {
 		fmt.Fprintf(w, "finishes\t%s\n", finishText(u))
 		fmt.Fprintf(w, "next\t%s\n", nextStepText(u))
 	}
@@ -44,6 +48,26 @@ func (a *app) printUpgrade(u api.Upgrade) error {
 	return w.Flush()
 }
 
+// isWaiting reports whether the node that reports serves nothing, because its cluster's formats are too old.
+func isWaiting(u api.Upgrade) bool {
+	return u.Release == formats.Release && !formats.Baseline.In(u.Protocol)
+}
+
+const waitingText = "the cluster serves nothing until it has the formats of " + formats.PreviousRelease +
+	", which closes the way back to earlier releases"
+
+// wayOnText says what the operator of a waiting cluster does next.
+func wayOnText(u api.Upgrade) string {
+	var steps []string
+	if silent := upgradeNodes(u, isSilent); len(silent) > 0 {
+		steps = append(steps, "start "+strings.Join(silent, ", ")+" with "+formats.Release+" ('bucketdb cluster remove' removes a node that is lost)")
+	}
+	if u.State == api.UpgradeHeld {
+		steps = append(steps, "run 'bucketdb cluster upgrade hold --undo'")
+	}
+	return cmp.Or(strings.Join(steps, " and "), "wait") + "; or start all nodes with their earlier release again"
+}
+
 // openUpgrade returns the upgrade that a status has a line for, or nil.
 func openUpgrade(s api.Cluster) *api.Upgrade {
 	switch u := s.Upgrade; {
@@ -58,7 +82,9 @@ func openUpgrade(s api.Cluster) *api.Upgrade {
 // upgradeSummary describes an upgrade in one line that begins with its state.
 func upgradeSummary(u api.Upgrade) string {
 	text := cli.Quote(u.State) + ": " + versionsText(u)
-	if u.State != api.UpgradeMixed && u.State != api.UpgradeFinished {
+	if isWaiting(u) {
+		text += "; " + waitingText + " (see 'bucketdb cluster upgrade')"
+	} else if u.State != api.UpgradeMixed && u.State != api.UpgradeFinished {
 		text += "; it finishes " + finishText(u)
 	}
 	if u.ReturnTo != "" {

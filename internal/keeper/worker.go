@@ -37,7 +37,7 @@ type Worker struct {
 	fail     context.CancelFunc
 }
 
-var errOldKeeper = errors.New("the mount was started by a release before 0.5.0, whose keeper cannot run this one; unmount it, and mount again")
+var errOldKeeper = errors.New("the mount was started by a release before 0.5.0, whose keeper cannot run this one; let it store its queue, for which a node must run 0.5.0, and then unmount it and mount again")
 
 // Join connects to the keeper by the descriptor that WorkerFlag names. The context ends when the keeper
 // is asked to unmount.

@@ -12,8 +12,9 @@ import (
 const oddSpace = `([\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{2060}\x{3000}\x{feff}])`
 
 var (
-	// misplacedSpace finds one in the indentation, or next to the colon of a name.
-	misplacedSpace = regexp.MustCompile(`^[ \t-]*` + oddSpace + `|^[^"'#:]*(?:` + oddSpace + ` *:|: *` + oddSpace + `)`)
+	// misplacedSpace finds one in the indentation, next to the colon of a name, or before a comment.
+	misplacedSpace = regexp.MustCompile(`^[ \t-]*` + oddSpace + `|^[^"'#:]*(?:` + oddSpace + ` *:|: *` + oddSpace + `)|^[^"'#]*[^"'# ]` + oddSpace + `#`)
+	beforeValue    = regexp.MustCompile(`: (?: *` + oddSpace + `)+`)
 	outerSpace     = regexp.MustCompile(`^(?: *` + oddSpace + ` *)+|(?: *` + oddSpace + ` *)+$`)
 	opensBlock     = regexp.MustCompile(`[:-] +[|>][-+0-9]*\s*(#.*)?$`)
 	lineEnd        = regexp.MustCompile(`\r\n?|\n`)
@@ -29,6 +30,11 @@ func CheckYAMLSpaces(text []byte) error {
 		}
 	}
 	return nil
+}
+
+// CheckTrimmedYAMLSpaces is CheckYAMLSpaces for a file whose values go through TrimOddSpaces.
+func CheckTrimmedYAMLSpaces(text []byte) error {
+	return CheckYAMLSpaces(beforeValue.ReplaceAll(text, []byte(": ")))
 }
 
 // TrimOddSpaces removes no-break spaces and the like from both ends of a value, with the spaces beside them.

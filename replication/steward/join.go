@@ -156,7 +156,7 @@ func verdict(a *joinAnswer) error {
 // one said of versions explains the silence of the others.
 func advice(err error) string {
 	if within(err, object.KindVersion) || within(err, object.KindNotSupported) {
-		return "Upgrade the older of the two nodes"
+		return "Run releases that work together"
 	}
 	switch object.KindOf(err) {
 	case object.KindUnauthenticated, object.KindPermission:

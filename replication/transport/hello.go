@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -74,6 +75,10 @@ func (n *Node) agree(other hello) (uint64, error) {
 	if v >= mine[0] && v >= other.min {
 		return v, nil
 	}
+	if other.max < MinVersion && mine[1] == MaxVersion { // upgrading that node next could take the majority out of service
+		return 0, object.Errorf(object.KindVersion, "node %s runs %s, which does not work beside %s on node %s: stop all nodes and start "+
+			"them with %[3]s, or return node %[4]s to its earlier release", other.peer.Node, formats.ReleaseOf(other.max), n.opt.Release, n.opt.Node)
+	}
 	older := fmt.Sprintf("node %s", n.opt.Node)
 	if other.max < mine[0] {
 		older = fmt.Sprintf("node %s", other.peer.Node)
@@ -109,11 +114,8 @@ func (n *Node) greet(w *wire, br *bufio.Reader, r role, node string) error {
 	if object.IsKind(answer.err, object.KindPermission) { // of admit's refusals just that of wasCluster
 		return &object.Error{Kind: object.KindPermission, Err: fmt.Errorf("%w: %w", ErrLeftOut, answer.err)}
 	}
-	if answer.err != nil {
-		return answer.err
-	}
-	if _, err := n.agree(answer); err != nil {
-		return err
+	if _, err := n.agree(answer); err != nil || answer.err != nil {
+		return cmp.Or(err, answer.err) // an older release knows less about the way on
 	}
 	if err := n.checkFloor(w, r, answer); err != nil {
 		return err

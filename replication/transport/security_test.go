@@ -307,6 +307,10 @@ func TestVersionIsAgreed(t *testing.T) {
 	if _, err := n.agree(hello{min: 1, max: 1, peer: Peer{Node: "b"}}); !strings.Contains(err.Error(), "upgrade node b") {
 		t.Fatal(err)
 	}
+	n.opt.Versions = [2]uint64{MinVersion, MaxVersion}
+	if _, err := n.agree(hello{min: 3, max: MinVersion - 1, peer: Peer{Node: "b"}}); !strings.Contains(err.Error(), "return node a to its earlier release") {
+		t.Fatal(err)
+	}
 	if errors.Unwrap(errClosed()) == nil {
 		t.Fatal("an error without a message")
 	}

@@ -39,7 +39,7 @@ const (
 
 var (
 	errNewer      = errors.New("the mount's state needs a newer BucketDB; mount again to use this one")
-	errOlder      = errors.New("the mount runs a release before 0.5.0, which cannot hand it to this one; unmount it, and mount again")
+	errOlder      = errors.New("the mount runs a release before 0.5.0, which cannot hand it to this one; let it store its queue, for which a node must run 0.5.0, and then unmount it and mount again")
 	errBatches    = errors.New("the mount has queued calls that only release 0.5.0 can send; let that store them, and finish the cluster's upgrade to 0.5.0")
 	errIncomplete = errors.New("the mount's journal is incomplete, because it could not grow")
 )

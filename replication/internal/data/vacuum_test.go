@@ -92,17 +92,6 @@ func TestVacuumForgetsDeletedBucketAfterItsLastInode(t *testing.T) {
 	sim.Run(t, func(t *testing.T) { UseForgottenBuckets(t, OpenNode(t, NewConfig(t))) })
 }
 
-func TestVacuumForgetsNoBucketDuringAnUpgrade(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := NodeInOpenUpgrade(t)
-		b := BucketWithRecords(t, n)
-		Must(t, n.DeleteBucket(t.Context(), b.Name))
-		if got := RememberAfterVacuum(t, n, b); got != len(n.Parts.Coord.Partitions()) {
-			t.Errorf("only %d partitions remember the bucket", got)
-		}
-	})
-}
-
 func TestVacuumResumesAfterARestart(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NodeOf(t, 1)

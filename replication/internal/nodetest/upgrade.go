@@ -60,7 +60,7 @@ type untilTold struct {
 }
 
 func (w untilTold) Write(b []byte) (int, error) {
-	if line := string(b); strings.Contains(line, "retrying") && strings.Contains(line, "Upgrade the older") {
+	if line := string(b); strings.Contains(line, "retrying") && strings.Contains(line, "Run releases that work together") {
 		w.cancel()
 	}
 	return w.testWriter.Write(b)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/policy"
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -213,7 +214,7 @@ func (s *Service) putPolicy(c *gin.Context) error {
 	}
 	raw, err := s.IO.ReadVerified(c, policy.MaxSize)
 	if err == nil {
-		raw, err = policy.Unwrap(raw)
+		raw, err = policy.Unwrap(textfile.Decode(raw))
 	}
 	if err != nil {
 		return err

@@ -100,7 +100,13 @@ func (svc *Service) StatusOf(ctx context.Context, s *control.State, current bool
 	if status.State = seen.state(); status.State != Finished && status.State != Finishing {
 		status.ReturnTo = formats.PreviousRelease
 	}
-	if status.State == Pending && allRespond {
+	switch {
+	case status.ReturnTo != "" && !formats.Baseline.In(status.Protocol):
+		status.ReturnTo = formats.ReleaseOf(max(status.Protocol, formats.Drafts.Protocol())) // the first release may have left no floor
+		if svc.Dir.SealedFor() >= formats.PreviousProtocol {
+			status.ReturnTo = formats.PreviousRelease
+		}
+	case status.State == Pending && allRespond:
 		status.FinishesIn = left
 	}
 	return status

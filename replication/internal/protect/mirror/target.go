@@ -60,7 +60,8 @@ func checkVersion(version int) error {
 // errTooOld refuses the "source" or the "target" of a mirror.
 func errTooOld(side string) error {
 	return object.Errorf(object.KindVersion, "the %s's cluster is too old for this mirror: upgrade all its nodes to 0.5.0 or later, "+
-		"and run \"bucketdb cluster upgrade finish\" there if it has come from an earlier release", side)
+		"and run \"bucketdb cluster upgrade finish\" there if it has come from an earlier release. If the target's "+
+		"bucket has become read-only, \"bucketdb mirror rm\" there makes it writable", side)
 }
 
 // noteRefusal shows in a target's status why it refuses a transfer, whose requests fail many at a time.
