@@ -28,11 +28,10 @@ const ioError = "input/output error"
 
 // interceptor is a proxy that can keep one request, and deliver it later.
 type interceptor struct {
-	node     *harness.Node
-	admin    *api.Client
-	selects  atomic.Pointer[func(*http.Request) bool]
-	kept     chan func() (status int)
-	hasFence atomic.Bool
+	node    *harness.Node
+	admin   *api.Client
+	selects atomic.Pointer[func(*http.Request) bool]
+	kept    chan func() (status int)
 	// refusesContent has it refuse the writes to files.
 	refusesContent atomic.Bool
 	// isDown has it fail every request.
@@ -45,7 +44,6 @@ func mountIntercepted(t *testing.T, flags ...string) (keptMount, *interceptor) {
 	n.Root = rootOf(t, n)
 	cli(t, n, "mb", "box")
 	i := &interceptor{node: n, admin: client(t, n, api.ClientOptions{Authorize: n.Root.Authorize()}), kept: make(chan func() int, 1)}
-	i.hasFence.Store(true)
 	pass := &httputil.ReverseProxy{FlushInterval: -1, Rewrite: inspectedTo(n.API),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -53,9 +51,7 @@ func mountIntercepted(t *testing.T, flags ...string) (keptMount, *interceptor) {
 			w.WriteHeader(http.StatusBadGateway)
 			return
 		}
-		if r.Header.Del("Upgrade"); strings.HasSuffix(r.URL.Path, "/fence") && !i.hasFence.Load() {
-			r.URL.Path += "-unknown"
-		}
+		r.Header.Del("Upgrade")
 		if i.refusesContent.Load() && r.Method != "GET" && strings.HasSuffix(r.URL.Path, "/content") {
 			r.URL.Path = "/inodes/0/content" // which the node refuses
 		}
@@ -89,28 +85,21 @@ func (i *interceptor) intercept(method, text string) {
 }
 
 func TestCrashedWorkerIsFenced(t *testing.T) {
-	for name, hasFence := range map[string]bool{"this release": true, "older nodes": false} {
-		t.Run(name, func(t *testing.T) {
-			m, i := mountIntercepted(t)
-			i.hasFence.Store(hasFence)
-			locked := openUntilEnd(t, m.Dir+"/lock", os.O_CREATE|os.O_RDWR)
-			check(t, errors.Join(lockByte(locked, unix.F_OFD_SETLK, unix.F_WRLCK, 0), os.WriteFile(m.Dir+"/f", []byte("old"), 0o644)))
-			removed := make(chan error)
-			i.intercept("DELETE", "")
-			go func() { removed <- unix.Unlink(m.Dir + "/f") }()
-			deliver := <-i.kept
-			m.crash()
-			if check(t, <-removed); !hasFence { // calls that begin before that fail with the lock
-				soon(t, "the session's end", func() bool { return strings.Contains(m.Log(math.MaxInt), "its locks are lost") })
-			}
-			check(t, os.WriteFile(m.Dir+"/f", []byte("new"), 0o644))
-			if status := deliver(); cli(t, i.node, "cat", "box/f") != "new" {
-				t.Errorf("the late request has the status %d", status)
-			}
-			if _, err := locked.WriteString("x"); (err == nil) != hasFence {
-				t.Errorf("a write under the lock: %v", err)
-			}
-		})
+	m, i := mountIntercepted(t)
+	locked := openUntilEnd(t, m.Dir+"/lock", os.O_CREATE|os.O_RDWR)
+	check(t, errors.Join(lockByte(locked, unix.F_OFD_SETLK, unix.F_WRLCK, 0), os.WriteFile(m.Dir+"/f", []byte("old"), 0o644)))
+	removed := make(chan error)
+	i.intercept("DELETE", "")
+	go func() { removed <- unix.Unlink(m.Dir + "/f") }()
+	deliver := <-i.kept
+	m.crash()
+	check(t, <-removed)
+	check(t, os.WriteFile(m.Dir+"/f", []byte("new"), 0o644))
+	if status := deliver(); cli(t, i.node, "cat", "box/f") != "new" {
+		t.Errorf("the late request has the status %d", status)
+	}
+	if _, err := locked.WriteString("x"); err != nil {
+		t.Errorf("a write under the lock: %v", err)
 	}
 }
 

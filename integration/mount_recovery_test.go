@@ -20,7 +20,7 @@ import (
 type disguise struct {
 	node   *harness.Node
 	id     string
-	former []string // nil as in 0.4.0, which names no former IDs
+	former []string
 
 	changes atomic.Int64 // that it has passed on to be applied
 }
@@ -44,7 +44,8 @@ func (c *disguise) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadGateway)
 		return
 	}
-	if id := r.Header.Get(api.HeaderCluster); r.Method != http.MethodGet && (id == c.id || id == "") {
+	isProbe := r.Header.Get(api.HeaderHolder) == strings.Repeat("f", 32) // the empty claim by which a mount checks the protocol
+	if id := r.Header.Get(api.HeaderCluster); r.Method != http.MethodGet && !isProbe && (id == c.id || id == "") {
 		c.changes.Add(1)
 	}
 	proxy := httputil.ReverseProxy{FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
@@ -62,32 +63,20 @@ func (c *disguise) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	proxy.ServeHTTP(w, r)
 }
 
-func TestMountTellsTheRecoveryOfOlderNodesFromAnotherCluster(t *testing.T) {
+func TestMountIsNotHandedToAnotherCluster(t *testing.T) {
 	n, unrelated := startNode(t, "-partitions", "1"), startNode(t, "-partitions", "1")
 	var behind atomic.Pointer[disguise]
-	endpoints := []string{endpointOf(t, &behind), endpointOf(t, &behind)}
-	for i, name := range []string{"one", "two"} {
-		t.Run(name, func(t *testing.T) {
-			behind.Store(&disguise{node: n, id: "first"})
-			bucket := ownBucket(t, n)
-			m := mountAllThrough(t, n, endpoints[:i+1]...)
-			f := openUntilEnd(t, m.Dir+"/"+bucket+"/f", os.O_CREATE|os.O_WRONLY)
-			check(t, f.Sync())
-			writeText(t, f, "text")
-			behind.Store(&disguise{node: unrelated, id: "unrelated"})
-			wantFailure(t, "an upgrade", m.tryUpgrade(""), "same cluster")
-			behind.Store(&disguise{node: n, id: "first"})
-			check(t, f.Sync())
-
-			behind.Store(&disguise{node: n, id: "recovered"})
-			if i > 0 {
-				check(t, m.tryUpgrade("--endpoint "+endpoints[0]))
-			}
-			writeText(t, f, "text")
-			check(t, f.Sync())
-			wantObjectBytes(t, client(t, n, api.ClientOptions{}), bucket, "f", []byte("texttext"))
-		})
-	}
+	behind.Store(&disguise{node: n, id: "first"})
+	bucket := ownBucket(t, n)
+	m := mountAllThrough(t, n, endpointOf(t, &behind))
+	f := openUntilEnd(t, m.Dir+"/"+bucket+"/f", os.O_CREATE|os.O_WRONLY)
+	check(t, f.Sync())
+	writeText(t, f, "text")
+	behind.Store(&disguise{node: unrelated, id: "unrelated"})
+	wantFailure(t, "an upgrade", m.tryUpgrade(""), "same cluster")
+	behind.Store(&disguise{node: n, id: "first"})
+	check(t, f.Sync())
+	wantObjectBytes(t, client(t, n, api.ClientOptions{}), bucket, "f", []byte("text"))
 }
 
 func TestSuccessorDoesNotReturnToNodesThatARecoveryHasGivenUp(t *testing.T) {

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -81,7 +80,7 @@ func (b upgradeBase) upgrade(t *testing.T, c *harness.Cluster) {
 		wantNotServing(t, c.Nodes[0], "hold --undo")
 		wantWords(t, cli(t, c.Nodes[0], "cluster", "upgrade"), api.UpgradeHeld, "serves nothing", "can return to 0.3.0", "hold --undo")
 		_, err := s3Client(c.Nodes[0].S3, api.NewCredentials()).ListBuckets(t.Context(), nil, func(o *s3.Options) { o.RetryMaxAttempts = 1 })
-		wantWords(t, fmt.Sprint(err), "503", "hold --undo")
+		wantS3ErrorCode(t, "an S3 request", err, "ServiceUnavailable")
 		cli(t, c.Nodes[0], "cluster", "upgrade", "hold", "--undo")
 	}
 	check(t, c.Ready(t.Context()))

@@ -5,6 +5,7 @@ package integration
 import (
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -37,6 +38,9 @@ func TestOlderReleaseTakesBackNodesThatWereRolled(t *testing.T) {
 			s.awaitReady(t)
 			s.verifyObjects(t)
 			bucketFixture(&gateStore{rest: client(t, s.alive()[1], api.ClientOptions{})}, killedBucket).put(t, "returned", killedContent(""))
+			check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
+				return client(t, s.alive()[0], api.ClientOptions{}).RemoveNode(t.Context(), "n3")
+			}))
 			verifyInvariants(t, s.alive())
 		})
 	}

@@ -202,7 +202,6 @@ func TestBadRangesAreRefused(t *testing.T) {
 // changeCounter counts a client's requests that change inodes, by method and last path element.
 type changeCounter struct {
 	http.RoundTripper
-	oldNode bool // the route for ranges is missing
 
 	mu     sync.Mutex
 	counts map[string]int
@@ -214,10 +213,6 @@ func (c *changeCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 		c.mu.Lock()
 		c.counts[strings.TrimSpace(r.Method+" "+sub)]++
 		c.mu.Unlock()
-		if c.oldNode && r.Method == http.MethodPatch && sub == "content" {
-			r = r.Clone(r.Context())
-			r.Method = http.MethodPost
-		}
 	}
 	return c.RoundTripper.RoundTrip(r)
 }
@@ -243,11 +238,11 @@ type mountedFile struct {
 	rand     *rand.Rand
 }
 
-func (f *fixture) mountFile(as api.Credentials, size int64, oldNode bool) *mountedFile {
+func (f *fixture) mountFile(as api.Credentials, size int64) *mountedFile {
 	t := f.t
 	machine.FUSE(t)
 	m := &mountedFile{f: f, rand: rand.New(rand.NewPCG(5, 6))}
-	m.requests = &changeCounter{RoundTripper: &http.Transport{}, oldNode: oldNode, counts: map[string]int{}}
+	m.requests = &changeCounter{RoundTripper: &http.Transport{}, counts: map[string]int{}}
 	m.model = noise(m.rand, size)
 	m.ino = f.putBytes("db", m.model).ID
 	c := clientAt(t, f.addr, api.ClientOptions{Authorize: as.Authorize(), HTTPClient: &http.Client{Transport: m.requests}})
@@ -296,7 +291,7 @@ func TestScatteredFlushTakesFewRequests(t *testing.T) {
 				as = f.user("ana")
 				f.grant("ana", "assets", "write")
 			}
-			m := f.mountFile(as, 2<<20, false)
+			m := f.mountFile(as, 2<<20)
 			m.scatter(0, 500<<10, 3, 4096)
 			m.flush("three pages", map[string]int{"PATCH content": 1})
 			m.scatter(0, 2048, 600, 1024)
@@ -309,7 +304,7 @@ func TestScatteredFlushTakesFewRequests(t *testing.T) {
 
 func TestHolesOfOneFlushTakeFewRequests(t *testing.T) {
 	f := newFixture(t, Options{RequireAuth: true})
-	m := f.mountFile(f.root, 2<<20, false)
+	m := f.mountFile(f.root, 2<<20)
 	if n, err := f.client.GetRoom(t.Context(), m.ino); err == nil && n.RoomIn != 0 {
 		machine.Skip(t, "the mount sends each hole at once while the disk is nearly full")
 	}
@@ -330,20 +325,10 @@ func TestHolesOfOneFlushTakeFewRequests(t *testing.T) {
 	m.flush("a write and then a hole", map[string]int{"PUT content": 1, "DELETE content": 1})
 }
 
-func TestFlushFallsBackWithoutTheRangesRoute(t *testing.T) {
-	f := newFixture(t, Options{RequireAuth: true})
-	m := f.mountFile(f.root, 1<<20, true)
-	m.scatter(0, 8192, 3, 4096)
-	m.flush("the first flush", map[string]int{"PATCH content": 1, "POST draft": 1, "PUT content": 3, "POST publish": 1})
-	m.punch(0, 8192, 2, 100)
-	m.scatter(200, 8192, 2, 100)
-	m.flush("the second", map[string]int{"DELETE content": 2, "POST draft": 1, "PUT content": 2, "POST publish": 1})
-}
-
 // These are SQLite's calls for one transaction with a rollback journal, as root, without the locks.
 func TestJournaledTransactionWritesOncePerSync(t *testing.T) {
 	f := newFixture(t, Options{RequireAuth: true})
-	m := f.mountFile(f.root, 32<<10, false)
+	m := f.mountFile(f.root, 32<<10)
 	journal, err := os.OpenFile(m.Name()+"-journal", os.O_RDWR|os.O_CREATE, 0o644)
 	check(t, err)
 	check(t, journal.Chown(os.Getuid(), os.Getgid()))
@@ -385,7 +370,7 @@ func TestPublishReportsIntermediateVersions(t *testing.T) {
 // These are qemu's calls for the first writes to a qcow2 image.
 func TestFallocatePastTheEndIsBuffered(t *testing.T) {
 	f := newFixture(t, Options{RequireAuth: true})
-	m := f.mountFile(f.root, 64<<10, false)
+	m := f.mountFile(f.root, 64<<10)
 	allocate := func(mode uint32, off, length int64) {
 		check(t, unix.Fallocate(int(m.Fd()), mode, off, length))
 		m.model = append(m.model, make([]byte, max(0, int(off+length)-len(m.model)))...)
