@@ -13,7 +13,6 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"github.com/skshohagmiah/bucketdb/backup"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/sigv4"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
@@ -72,9 +71,9 @@ func (s *site) get(url string, authorize func(*http.Request)) (*http.Response, s
 
 func TestOneWrongClockDeletesAndUnlocksNothing(t *testing.T) {
 	secret := transport.NewSecret().Reveal()
-	for _, o := range []simcluster.Options{{Nodes: 1}, {Nodes: 1, Protocol: formats.Revisions.Protocol()}, {Nodes: 2}, {Nodes: 3}} {
+	for _, o := range []simcluster.Options{{Nodes: 1}, {Nodes: 2}, {Nodes: 3}} {
 		o.Configure = func(c *replication.Config) { c.Secret, c.Partitions = secret, 1 }
-		t.Run(fmt.Sprint(o.Nodes, " nodes, protocol ", o.Protocol), func(t *testing.T) { withSite(t, o, surviveWrongClocks) })
+		t.Run(fmt.Sprint(o.Nodes, " nodes"), func(t *testing.T) { withSite(t, o, surviveWrongClocks) })
 	}
 }
 
@@ -330,8 +329,8 @@ func (s *site) createVault(days int32) {
 	s.must(store.SetLocks(s.ctx, "vault", replication.Retention{Mode: object.Compliance, Days: days}))
 }
 
-func TestDoubtBeforeTheFinishDatesNoChangeEarly(t *testing.T) {
-	withSite(t, simcluster.Options{Nodes: 1, Protocol: formats.Revisions.Protocol()}, func(s *site) {
+func TestDoubtDatesNoChangeEarly(t *testing.T) {
+	withSite(t, simcluster.Options{Nodes: 1}, func(s *site) {
 		n, store := s.Nodes[0], s.Nodes[0].Store()
 		s.createVault(180)
 		_, err := s.client.SetLifecycle(s.ctx, "box", []api.LifecycleRule{{Days: 30}})
@@ -349,7 +348,7 @@ func TestDoubtBeforeTheFinishDatesNoChangeEarly(t *testing.T) {
 		_, truncated := store.SetAttr(s.ctx, locked.ID, replication.SetAttr{Size: new(int64)})
 		_, deleted := store.DeleteVersion(s.ctx, "vault", "key", store.VersionOf(s.ctx, "vault", locked))
 		for i, err := range []error{truncated, deleted, write(locked), store.Relock(s.ctx, locked.ID, &object.Retention{}, nil)} {
-			if !strings.Contains(fmt.Sprint(err), "confirm-clock") {
+			if !strings.Contains(fmt.Sprint(err), "the object is locked") {
 				s.t.Errorf("change %d of the locked file returned %v", i, err)
 			}
 		}
@@ -362,14 +361,10 @@ func TestDoubtBeforeTheFinishDatesNoChangeEarly(t *testing.T) {
 }
 
 func TestNodeWhoseRecordIsAheadServesOrNamesItsDoubt(t *testing.T) {
-	for _, protocol := range []uint64{0, formats.Revisions.Protocol()} {
-		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) {
-			sim.Run(t, func(t *testing.T) {
-				o := simcluster.Options{Nodes: 1, S3: true, Protocol: protocol, Server: server.Options{RequireAuth: true}}
-				serveBehindTheRecord(&site{t: t, ctx: t.Context(), Cluster: simcluster.Start(t, o)})
-			})
-		})
-	}
+	sim.Run(t, func(t *testing.T) {
+		o := simcluster.Options{Nodes: 1, S3: true, Server: server.Options{RequireAuth: true}}
+		serveBehindTheRecord(&site{t: t, ctx: t.Context(), Cluster: simcluster.Start(t, o)})
+	})
 }
 
 func serveBehindTheRecord(s *site) {

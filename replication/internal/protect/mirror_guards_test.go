@@ -111,7 +111,7 @@ func TestRequestThatOutlastsTheSettlingCannotReplaceARetainedFile(t *testing.T) 
 		})
 		Must(t, f.apply(phaseFinish, fields{3: fields{1: object.TypeDirectory, 2: 0o755}}))
 		lateErr := <-late
-		Must(t, second(f.send(fields{13: fields{1: f.point, 2: f.generation, 4: every}}))) // under the generation that it knows
+		Must(t, second(f.send(fields{13: fields{1: f.point, 2: f.generation, 4: every, 6: false}}))) // under the generation that it knows
 
 		if got := target.history(); !slices.Contains(got, want[0]) {
 			t.Errorf("the target has lost %s, and has %s", want[0], got[0])
