@@ -123,11 +123,11 @@ func TestWrongCORS(t *testing.T) {
 		corsXML(good + "<AllowedHeader>x**</AllowedHeader>"):     "more than one wildcard",
 		corsXML(good + "<ExposeHeader>*</ExposeHeader>"):         "contains invalid character",
 		corsXML(good + "<ExposeHeader>a\r\nb: c</ExposeHeader>"): "contains invalid character",
-		corsXML(good + "<MaxAgeSeconds>long</MaxAgeSeconds>"):    "invalid syntax",
+		corsXML(good + "<MaxAgeSeconds>long</MaxAgeSeconds>"):    "MaxAgeSeconds: expected a whole number",
 		corsXML(good + "<AllowPrivate/>"):                        `"AllowPrivate" is not implemented`,
 		"<CORSConfiguration/>":                                   "0 rules",
 		"<Tagging/>":                                             "not a CORSConfiguration",
-		"":                                                       "EOF",
+		"":                                                       "no XML element",
 		"<CORSConfiguration>" + strings.Repeat("<CORSRule>"+good+"</CORSRule>", maxCORSRules+1) + "</CORSConfiguration>": "101 rules",
 	} {
 		if _, err := checkCORS([]byte(doc)); fmt.Sprint(err) == "<nil>" != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -29,7 +29,7 @@ func dirID(dir int) object.InodeID { return object.NewInodeID(1, uint64(dir+1), 
 func (f *tree) Delegate(_ context.Context, id object.InodeID, _ uint64, cursor string, limit int) (*api.DelegatedPage, error) {
 	f.listings++
 	dir := int(id.Born()) - 1
-	page := &api.DelegatedPage{Dir: api.Inode{Inode: &object.Inode{ID: id, Type: object.TypeDirectory}}.Record(), Grant: &api.Delegation{Lease: f.lease()}}
+	page := &api.DelegatedPage{Dir: api.Inode{Inode: &object.Inode{ID: id, Type: object.TypeDirectory}}.Record(), Grant: &api.Delegation{Lease: f.lease(), Log: true}}
 	from := sort.Search(f.perDir, func(i int) bool { return keyOf(f.file(dir, i)) > cursor })
 	for i := from; i < min(f.perDir, from+limit); i++ {
 		name, n := f.file(dir, i)
