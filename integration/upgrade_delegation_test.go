@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -88,15 +89,18 @@ func (f recordFixture) sendBatch(t *testing.T, calls ...map[string]any) (applied
 	req, err := http.NewRequestWithContext(t.Context(), "POST", fmt.Sprint(f.node.URL(), "/fs/delegations/batch?json=", len(body)), bytes.NewReader(body))
 	check(t, err)
 	req.Header.Set(api.HeaderHolder, f.holder())
+	req.Header.Set(api.HeaderSession, fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()))
+	req.Header.Set(api.HeaderSeq, "1")
 	resp, err := http.DefaultClient.Do(req)
 	check(t, err)
 	defer resp.Body.Close()
 	var out struct {
-		Calls int    `json:"calls"`
-		Index uint64 `json:"index"`
+		Calls   int    `json:"calls"`
+		Index   uint64 `json:"index"`
+		Message string `json:"message"`
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&out); err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("the batch gets %s: %v", resp.Status, err)
+		t.Fatalf("the batch gets %s: %s, %v", resp.Status, out.Message, err)
 	}
 	return out.Calls, out.Index
 }

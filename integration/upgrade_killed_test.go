@@ -23,7 +23,7 @@ import (
 )
 
 // This file has the stores that each release left when it was killed under load: with renames between
-// partitions in flight, a locked file, and a directory that a mount has claimed. Of three nodes, one had
+// partitions in flight, a locked file, and a directory with a claim. Of three nodes, one had
 // died earlier, and the archive lacks it.
 
 func TestKilledNodeOfEachReleaseOpensWhole(t *testing.T)    { verifyKilledStores(t, 1) }
@@ -59,6 +59,12 @@ func verifyKilledStore(t *testing.T, release released.Release, nodes int) {
 	awaitUpgradeState(t, s.alive(), api.UpgradePending)
 	s.verifyObjects(t)
 	s.verifyReleased(t)
+	if release != released.First { // which has no claims
+		claimed := bucketFixture(&gateStore{rest: client(t, first, api.ClientOptions{})}, claimedBucket)
+		claimed.wantKeys(t, "marked")
+		claimed.put(t, "marked", []byte("replaced"))
+		claimed.wantObject(t, "marked", []byte("replaced"))
+	}
 	verifyInvariants(t, s.alive()[:1])
 
 	s.kill(t)
@@ -96,7 +102,7 @@ func wantNotServing(t *testing.T, n *harness.Node, words ...string) {
 }
 
 const (
-	killedBucket = "load"
+	killedBucket, claimedBucket = "load", "claimed"
 	// killedMovers each move one object from directory to directory.
 	killedMovers, killedDirectories = 24, 8
 )
@@ -194,6 +200,9 @@ func writeKilledStore(t *testing.T, release released.Release, nodes int) (dir st
 	var writeback []string
 	if release != released.First {
 		writeback = []string{"--writeback"}
+		_, err = c.CreateBucket(t.Context(), claimedBucket, "")
+		check(t, err)
+		writeQueuedBatch(t, bucketFixture(&gateStore{upgradeBase: baseAt(release), node: first, rest: c}, claimedBucket))
 	}
 	mount := mountWithBinary(t, binary, []string{first.URL()}, killedBucket, writeback...)
 	check(t, os.Mkdir(filepath.Join(mount.Dir, "claimed"), 0o777))
@@ -248,7 +257,7 @@ func (s *killedStore) verifyObjects(t *testing.T) {
 	wantObjectBytes(t, c, killedBucket, "claimed/locked", killedContent("locked"))
 }
 
-// verifyReleased checks that the dead mount's claim and lock end.
+// verifyReleased checks that the dead mount's lock and delegation end.
 func (s *killedStore) verifyReleased(t *testing.T) {
 	mount := mountWithBinary(t, bin(t), []string{s.alive()[0].URL()}, killedBucket, "--writeback")
 	locked, err := os.Open(filepath.Join(mount.Dir, "claimed/locked"))
