@@ -99,7 +99,7 @@ func (db *BucketDB) Close() error {
 	return db.node.Close()
 }
 
-// Node returns the underlying node, which a frontend such as package server needs.
+// Node returns the underlying node. Only its method Status is public: the others change freely.
 func (db *BucketDB) Node() *replication.Node { return db.node }
 
 // JoinToken returns the secret that other nodes need to join this node's cluster. It returns ""
