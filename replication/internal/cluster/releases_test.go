@@ -53,7 +53,7 @@ func TestOtherReleases(t *testing.T) {
 		const old, now, next = transport.MinVersion, transport.MaxVersion, transport.MaxVersion + 1
 		third := stopped(nodes[2])
 		_, err := OpenSpeaking(t, third, next, next+1)
-		refused("a newer release of a member", err, fmt.Sprintf("supports peer protocol versions %d to %d", old, now), fmt.Sprintf("%d to %d", next, next+1), "upgrade node n1")
+		refused("a newer release of a member", err, fmt.Sprintf("supports peer protocol versions %d to %d", next, next+1), fmt.Sprintf("%d to %d", old, now), "upgrade node n1")
 		if r := record("n3"); r.Versions != (control.Versions{Min: oldestRecord, Max: now}) {
 			t.Errorf("the one that was refused is on record: %+v", r)
 		}
