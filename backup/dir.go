@@ -117,7 +117,8 @@ func (d *Dir) create() error {
 	if err := d.prepare(); err != nil || found == format {
 		return err
 	}
-	if d.isFlat = true; len(names) > 0 { // earlier releases can continue it until a backup begins
+	d.isFlat = true
+	if len(names) > 0 { // earlier releases can continue it until a backup begins
 		return nil
 	}
 	return d.raiseFormat()

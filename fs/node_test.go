@@ -202,7 +202,7 @@ func (n *realNode) Drafts() (left int) {
 // ShortenLease tells the clients of a shorter lease than the node keeps their sessions for.
 func (n *realNode) ShortenLease(d time.Duration) { n.toldLease.Store(int64(d)) }
 
-// FailOver makes the clients name another node as their endpoint, and starts Held anew.
+// FailOver makes the clients name another node as their endpoint, and resets Held.
 func (n *realNode) FailOver() { n.locked(func() { n.failovers++; clear(n.held) }) }
 
 // Tokens counts the idempotency tokens that nobody is done with.
@@ -215,7 +215,7 @@ func (n *realNode) SetBefore(h hook) { n.locked(func() { n.before = h }) }
 // Its error is the call's, as if the response had been lost.
 func (n *realNode) SetAfter(h hook) { n.locked(func() { n.after = h }) }
 
-// Calls returns how often each operation was called, and starts counting anew.
+// Calls returns how often each operation was called, and resets the counts.
 func (n *realNode) Calls() (calls map[string]int) {
 	n.locked(func() { calls, n.calls = n.calls, map[string]int{} })
 	return calls

@@ -233,7 +233,7 @@ func TestBackupGoesOn(t *testing.T) {
 	check(t, err)
 	pass := httputil.NewSingleHostReverseProxy(target)
 	var asked, limit atomic.Int64
-	door := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	frontend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		forFile := strings.HasPrefix(r.URL.Path, "/fs/inodes/") || strings.HasSuffix(r.URL.Path, "/inode")
 		if forFile && asked.Add(1) > limit.Load() {
 			<-r.Context().Done()
@@ -242,10 +242,10 @@ func TestBackupGoesOn(t *testing.T) {
 		r.Header["X-Forwarded-For"] = nil // the node asks for no credentials
 		pass.ServeHTTP(w, r)
 	}))
-	t.Cleanup(door.Close)
+	t.Cleanup(frontend.Close)
 	dir := filepath.Join(t.TempDir(), "backup")
 	backup := func() *exec.Cmd {
-		return exec.Command(bin(t), "backup", "create", dir, "--endpoint", door.URL)
+		return exec.Command(bin(t), "backup", "create", dir, "--endpoint", frontend.URL)
 	}
 
 	limit.Store(200)

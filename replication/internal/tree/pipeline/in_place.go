@@ -205,7 +205,8 @@ func (a *attempt) proposeRevision(ctx context.Context, mut txn.Mutation, pl *req
 		}
 	}
 	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: true}
-	if s.SetAttr.Unlocked = n.versioning.Locks; n.versioning.MountRetention { // an old file may lack the hint
+	s.SetAttr.Unlocked = n.versioning.Locks
+	if n.versioning.MountRetention { // an old file may lack the hint
 		s.SetAttr.Hint, s.SetAttr.AwaitChange = new(n.at), s.Revise.Imminent
 	}
 	if s.SetAttr.Cond.Version = s.Revise.Version; n.saved == "" { // it relies on an earlier copy
@@ -220,7 +221,8 @@ func (a *attempt) proposeRevision(ctx context.Context, mut txn.Mutation, pl *req
 		defer done()
 		mut = spending
 	}
-	if s.local = s.local && (n.inEntry || n.saved == ""); s.local {
+	s.local = s.local && (n.inEntry || n.saved == "")
+	if s.local {
 		r, err = a.proposeBatch(ctx, mut, pl, others)
 	} else {
 		stay := namespace.Half{Stay: &namespace.Named{Dir: n.at.Dir, Name: n.at.Name, Inode: n.named}}

@@ -67,7 +67,8 @@ func (a *attempt) commitByID(ctx context.Context, mut txn.Mutation, s Step) (_ *
 	}
 	if s = a.route(s); s.Put != nil && s.Put.Delegated != nil && s.Put.Dir != at.Dir {
 		d := s.Put.Delegated // the caller sees that it has got neither
-		if d.Reserve = false; d.ID != 0 {
+		d.Reserve = false
+		if d.ID != 0 {
 			s.Put.Dir, s.reservedApart = at.Dir, true
 		}
 	}
