@@ -3,7 +3,6 @@ package replication
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
@@ -123,18 +122,12 @@ func (n *Node) UsageAt(ctx context.Context, ino object.InodeID) (Usage, error) {
 	return n.quota.UsageAt(ctx, ino)
 }
 
-// WithinQuota limits a capacity by the quota of an inode's bucket. Unlike UsageAt, it reveals nothing
-// about the disks.
-func (n *Node) WithinQuota(ctx context.Context, ino object.InodeID, capacity Usage) (Usage, error) {
-	return n.quota.WithinQuota(ctx, ino, capacity, time.Now())
+// TenantUsageAt is UsageAt for a user who may not learn what others store.
+func (n *Node) TenantUsageAt(ctx context.Context, ino object.InodeID) (Usage, error) {
+	return n.quota.TenantUsageAt(ctx, ino)
 }
 
-// Room estimates the free bytes of a file's bucket. few is false if there are plenty.
-func (n *Node) Room(ctx context.Context, ino *object.Inode) (left int64, few bool) {
-	return n.quota.FreeSpace(ctx, ino)
-}
-
-// DiskRoom is Room by the disks alone.
+// DiskRoom estimates how many more bytes of a file fit on the disks. few is false if there are plenty.
 func (n *Node) DiskRoom(ctx context.Context, ino *object.Inode) (left int64, few bool) {
 	return n.quota.FreeDisks(ctx, ino.Scheme)
 }
@@ -144,7 +137,7 @@ func (n *Node) RetainedBySnapshots(ctx context.Context, bucket string) (int64, e
 	return n.snapshots.Retained(ctx, bucket)
 }
 
-// QuotaRoom is Room by the bucket's quota alone.
+// QuotaRoom is like DiskRoom, but for a bucket's quota.
 func (n *Node) QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool) {
 	return n.quota.FreeQuota(ctx, bucket)
 }

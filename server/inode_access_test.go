@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/bits"
 	"net/http"
 	"slices"
 	"strings"
@@ -301,7 +302,7 @@ func TestInodeIsReauthorizedAfterBody(t *testing.T) {
 	})
 }
 
-// Whether or not the disks have free space for all of a quota, they stay hidden.
+// Whether or not the disks have free space for all of a quota, what others store on them stays hidden.
 func TestRestrictedUserSeesItsQuotaAsCapacity(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{RequireAuth: true})
@@ -315,12 +316,28 @@ func TestRestrictedUserSeesItsQuotaAsCapacity(t *testing.T) {
 			check(t, err)
 			var got api.Usage
 			check(t, json.Unmarshal([]byte(f.want(200, "GET", "/fs/usage?inode="+object.InodeID(hers.Root).String(), "", as(ana)).body), &got))
-			want := api.Usage{TotalBytes: uint64(quota), FreeBytes: uint64(quota - 5), TotalInodes: 1 << 50, FreeInodes: 1 << 50, Quota: true}
-			if got != want {
-				t.Errorf("got %+v, want %+v", got, want)
+			disks, err := f.client.StatFS(t.Context(), 0)
+			check(t, err)
+			fits := got.FreeBytes == uint64(quota-5)
+			if quota > 1000 {
+				fits = isRounded(got.FreeBytes) && got.FreeBytes <= disks.FreeBytes && got.FreeBytes > disks.FreeBytes/8*7
+			}
+			if !fits || got.TotalBytes != got.FreeBytes+5 || got.Quota != (quota == 1000) || got.TotalInodes != got.FreeInodes {
+				t.Errorf("under a quota of %d she sees %+v of %+v", quota, got, disks)
 			}
 		}
 	})
+}
+
+// isRounded reports whether a number has at most four significant bits.
+func isRounded(n uint64) bool { return n>>bits.TrailingZeros64(n|1<<63) < 16 }
+
+// showsOnlyRoundedSpace reports whether a response of /fs/usage has neither a quota nor any usage.
+func showsOnlyRoundedSpace(t *testing.T, body string) bool {
+	var u api.Usage
+	check(t, json.Unmarshal([]byte(body), &u))
+	return u == api.Usage{TotalBytes: u.FreeBytes, FreeBytes: u.FreeBytes, TotalInodes: u.FreeInodes, FreeInodes: u.FreeInodes} &&
+		isRounded(u.FreeBytes) && isRounded(u.FreeInodes)
 }
 
 // A bucket's quota stays hidden even if it counts a file that the user can access.
@@ -344,7 +361,7 @@ func TestUsageHidesUnreadableBuckets(t *testing.T) {
 		if a := f.want(200, "GET", usage, "", as(f.root)); !strings.Contains(a.body, fmt.Sprint(quota)) {
 			t.Fatalf("the quota does not show to who may see it: %s", a.body)
 		}
-		if a := f.want(200, "GET", usage, "", as(ana), way); strings.Count(a.body, fmt.Sprint(1<<50)) != 4 {
+		if a := f.want(200, "GET", usage, "", as(ana), way); !showsOnlyRoundedSpace(t, a.body) {
 			t.Errorf("she sees %s", a.body)
 		}
 		f.want(200, "GET", "/fs/usage", "", as(ana))
@@ -456,7 +473,7 @@ func TestRootListsOnlyReadableBuckets(t *testing.T) {
 		f.want(403, "GET", top+"/locks?class=flock&owner=1", "", as(ana))
 		f.want(403, "GET", top+"/content", "", as(ana))
 		f.want(403, "PATCH", "/fs/inodes/"+root.ID.String(), `{"meta":{"bucketdb-owner":"ana"}}`, as(ana))
-		if a := f.want(200, "GET", "/fs/usage?inode="+root.ID.String(), "", as(ana)); strings.Count(a.body, fmt.Sprint(1<<50)) != 4 {
+		if a := f.want(200, "GET", "/fs/usage?inode="+root.ID.String(), "", as(ana)); !showsOnlyRoundedSpace(t, a.body) {
 			t.Errorf("how full the disks are: %s", a.body)
 		}
 		if after := f.want(200, "GET", top, "", as(ana)).body; after != before {

@@ -919,7 +919,7 @@ paths:
       description: >-
         Returns 410 if the inode was deleted. `version` increases when the content changes, and `change` on any change.
       parameters:
-        - {name: room, in: query, allowEmptyValue: true, schema: {type: string}, description: report the remaining space if it is low}
+        - {name: room, in: query, allowEmptyValue: true, schema: {type: string}, description: "the caller is about to write the file: refuse if it cannot, and report the remaining space if that is low"}
         - {name: content, in: query, schema: {type: integer, minimum: 1}, description: "include the content if it has at most this many bytes (and at most 1 MiB); the header Bucketdb-Record then gives the length of the record, and the rest of the body is the content"}
         - {name: known, in: query, schema: {type: integer}, description: omit the content if it has this version}
         - {name: Takes-Committed, in: header, schema: {type: boolean}, description: "without `content`: do not wait for the changes that a mount has queued"}
@@ -1033,7 +1033,7 @@ paths:
       description: >-
         Sets the client's reservation, for 10 seconds; 0 releases it. Under a quota it is a grant, which belongs to the user and to the secret in
         Quota-Grant or else the session. The client's writes spend it through any node, and no quota refuses them until it is used up.
-        Disk space is reserved only at this node.
+        Disk space is reserved only at this node, and by a user with only some buckets only up to half of what is free.
       parameters: [{$ref: "#/components/parameters/quotaGrant"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ReserveRequest"}}}}
       responses:
@@ -1440,7 +1440,7 @@ paths:
       tags: [files]
       operationId: usage
       summary: The capacity of the cluster
-      description: In bytes of file data, excluding the overhead of copies and shards. An unreachable node counts with its last reported values. A user without the read role on all buckets sees only the quota, and 1 PiB where there is none.
+      description: In bytes of file data, excluding the overhead of copies and shards. An unreachable node counts with its last reported values. A user without the read role on all buckets sees the free space rounded down, and as used only what counts in its quota.
       parameters:
         - {name: inode, in: query, schema: {$ref: "#/components/schemas/ID"}, description: "report the capacity of this inode's bucket, freshly computed from its storage scheme and limited by its quota"}
       responses:

@@ -122,7 +122,7 @@ func (w *Writer) checkAllocation(by context.Context, fl *File, length int64) err
 			return nil
 		case u.Quota:
 			return syscall.EDQUOT
-		case uint64(need) > u.TotalBytes || !w.Space.AwaitReclaim(ctx, since):
+		case !w.Space.AwaitReclaim(ctx, since): // a restricted user's total grows with the free space
 			return syscall.ENOSPC
 		}
 	}

@@ -36,6 +36,7 @@ type Disk struct {
 	full    atomic.Bool
 	tight   atomic.Bool
 	free    atomic.Uint64
+	foreign atomic.Uint64 // the bytes that LeaveFree has taken
 	failing atomic.Pointer[failure]
 
 	awaitSync func() // of the process that has mounted the disk
@@ -76,6 +77,17 @@ func (d *Disk) must(err error) {
 
 // SetFree makes the disk report so many free bytes whatever it holds, or with 0 the true number.
 func (d *Disk) SetFree(bytes uint64) { d.free.Store(bytes) }
+
+// LeaveFree fills the disk with another program's data until so many bytes are free, or with 0 removes
+// that data. Only the reported space changes, which the node's own files then use up.
+func (d *Disk) LeaveFree(bytes uint64) {
+	u, err := d.memory.Usage(opSetup, d.Dir)
+	d.must(err)
+	if bytes == 0 {
+		bytes = u.FreeBytes
+	}
+	d.foreign.Store(u.FreeBytes - min(bytes, u.FreeBytes))
+}
 
 func (d *Disk) badgerDir() string { return filepath.Join(d.Dir, "badger") }
 
@@ -161,6 +173,7 @@ func (f *diskFS) OpenFile(op vfs.Op, name string, flag int, perm fs.FileMode) (v
 
 func (f *diskFS) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
 	u, err := f.memory.Usage(op, f.disk.Dir)
+	u.FreeBytes -= min(u.FreeBytes, f.disk.foreign.Load())
 	if f.disk.tight.Load() {
 		u.TotalBytes = u.FreeBytes / 3 * 100
 	}

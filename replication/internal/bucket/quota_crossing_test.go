@@ -132,7 +132,7 @@ func TestLinksMadeWhileEmptyDoNotMultiplyAQuota(t *testing.T) {
 			Must(t, n.LinkObject(ctx, "other", fmt.Sprint(i), "box", fmt.Sprint(i)))
 		}
 		for i, file := range files {
-			r, err := n.Reserve(replication.WithToken(ctx, replication.Token{Session: object.ClientID{1}, Seq: uint64(i + 1)}), other, replication.ReserveOptions{Least: 1000, Most: 1000, QuotaOnly: true})
+			r, err := n.Reserve(replication.WithToken(ctx, replication.Token{Session: object.ClientID{1}, Seq: uint64(i + 1)}), other, replication.ReserveOptions{Least: 1000, Most: 1000})
 			Must(t, err)
 			if err = AppendSize(ctx, n, file, 1000); r.Bytes == 1000 {
 				Must(t, err)
@@ -159,7 +159,7 @@ func TestUserOfOnlyALinksBucketSpendsItsGrantThere(t *testing.T) {
 		box := BoxRoot(t, n)
 		Must(t, n.LinkObject(t.Context(), "other", "file", "box", "file"))
 		ctx := replication.WithAuthorized(asMount(t), func() *replication.Authorized { return &replication.Authorized{Buckets: []object.InodeID{box}} })
-		_, err := n.Reserve(replication.WithToken(ctx, replication.Token{Session: object.ClientID{1}, Seq: 1}), box, replication.ReserveOptions{Least: 1000, Most: 1000, QuotaOnly: true})
+		_, err := n.Reserve(replication.WithToken(ctx, replication.Token{Session: object.ClientID{1}, Seq: 1}), box, replication.ReserveOptions{Least: 1000, Most: 1000})
 		Must(t, errors.Join(err, AppendSize(ctx, n, file, 600)))
 		publish := func(off, size int) error {
 			draft, err := n.Draft(ctx, file)

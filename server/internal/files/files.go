@@ -43,8 +43,8 @@ type Node interface {
 	Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error)
 	SetAttr(ctx context.Context, ino object.InodeID, a replication.SetAttr) (*object.Inode, error)
 	SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error
+	TenantUsageAt(ctx context.Context, ino object.InodeID) (replication.Usage, error)
 	UsageAt(ctx context.Context, ino object.InodeID) (replication.Usage, error)
-	WithinQuota(ctx context.Context, ino object.InodeID, capacity replication.Usage) (replication.Usage, error)
 	Write(ctx context.Context, ino object.InodeID, off int64, body io.Reader, o replication.WriteOptions) (*object.Inode, int64, error)
 	WriteRanges(ctx context.Context, ino object.InodeID, ranges []replication.Range, body io.Reader, a replication.SetAttr) (*object.Inode, uint64, error)
 }

@@ -190,7 +190,7 @@ func (s *Service) reserve(c *gin.Context, dir object.InodeID) error {
 	}
 	o := replication.ReserveOptions{Least: in.Least, Most: in.Most, LeastFiles: in.LeastFiles, MostFiles: in.MostFiles}
 	if scope.IsRestricted(c) { // as in usage
-		dir, o.QuotaOnly = scope.BucketOf(c, dir), scope.ReadsSome(c)
+		dir, o.Tenant = scope.BucketOf(c, dir), rest.Caller(c).User
 	}
 	r, err := s.Node.Reserve(ctx, dir, o)
 	if err != nil {
@@ -198,9 +198,6 @@ func (s *Service) reserve(c *gin.Context, dir object.InodeID) error {
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, api.Reservation(r))
 }
-
-// unlimitedSpace is the free space that a restricted caller sees in a bucket without a quota.
-const unlimitedSpace = 1 << 50
 
 // usage is GET /fs/usage[?inode=].
 func (s *Service) usage(c *gin.Context) error {
@@ -219,9 +216,8 @@ func (s *Service) usage(c *gin.Context) error {
 		ino = scope.BucketOf(c, ino) // the file may count in a bucket that the caller cannot read
 	}
 	var u replication.Usage
-	if scope.ReadsSome(c) { // disk usage reveals other users' data
-		u, err = s.Node.WithinQuota(c.Request.Context(), ino,
-			replication.Usage{TotalBytes: unlimitedSpace, FreeBytes: unlimitedSpace, TotalInodes: unlimitedSpace, FreeInodes: unlimitedSpace})
+	if scope.ReadsSome(c) {
+		u, err = s.Node.TenantUsageAt(c.Request.Context(), ino)
 	} else {
 		u, err = s.Node.UsageAt(c.Request.Context(), ino)
 	}

@@ -23,7 +23,6 @@ type Node interface {
 	Keeps(i *object.Inode) bool
 	LimitsLinks(file *object.Inode) bool
 	QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool)
-	Room(ctx context.Context, ino *object.Inode) (left int64, few bool)
 	Watches(i *object.Inode) bool
 }
 
@@ -65,7 +64,7 @@ func (b Builder) Parent(c *gin.Context, dir object.InodeID, name string) api.Ino
 
 // GrantBucket returns the bucket whose quota a write to an inode needs a grant of, or 0.
 func (b Builder) GrantBucket(c *gin.Context, n *object.Inode) object.InodeID {
-	if in, _ := scope.ReservationBucket(c, n); b.Node.GrantsQuota(in) {
+	if in := scope.ReservationBucket(c, n); b.Node.GrantsQuota(in) {
 		return in
 	}
 	return 0
@@ -82,20 +81,16 @@ func (b Builder) WithSpace(c *gin.Context, n *object.Inode) api.Inode {
 	if c.GetHeader(api.HeaderGrant) != "" {
 		out.RoomIn = b.GrantBucket(c, n)
 	}
-	var left int64
-	var low bool
-	in, seesDisks := scope.ReservationBucket(c, n)
-	switch {
-	case n.Type != object.TypeRegular || in == 0:
-	case out.RoomIn != 0 && seesDisks:
-		left, low = b.Node.DiskRoom(ctx, n)
-	case seesDisks:
-		left, low = b.Node.Room(ctx, n)
-	case out.RoomIn == 0:
-		left, low = b.Node.QuotaRoom(ctx, in)
-	}
-	if low {
-		out.Room, out.RoomIn = &left, in
+	if in := scope.ReservationBucket(c, n); in != 0 && n.Type == object.TypeRegular {
+		left, low := b.Node.DiskRoom(ctx, n)
+		if out.RoomIn == 0 {
+			if quota, few := b.Node.QuotaRoom(ctx, in); few && quota < left {
+				left, low = quota, true
+			}
+		}
+		if low {
+			out.Room, out.RoomIn = &left, in
+		}
 	}
 	out.WriteThrough = b.Node.LimitsLinks(n) && !scope.IsAuthorizedAtHome(c, n)
 	return api.Inode{Inode: &out}

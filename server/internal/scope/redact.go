@@ -136,18 +136,17 @@ func IsAuthorizedAtHome(c *gin.Context, n *object.Inode) bool {
 }
 
 // ReservationBucket returns the bucket in which the caller reserves space for an inode, or 0. That
-// is one of its own, even if the inode counts in another. seesDisks reports whether it may learn
-// how full the disks are.
-func ReservationBucket(c *gin.Context, n *object.Inode) (bucket object.InodeID, seesDisks bool) {
+// is one of its own, even if the inode counts in another.
+func ReservationBucket(c *gin.Context, n *object.Inode) object.InodeID {
 	st := stateOf(c)
 	if st == nil || st.readsAll {
-		return cmp.Or(n.ChargedBucket(), object.RootInode), true
+		return cmp.Or(n.ChargedBucket(), object.RootInode)
 	}
 	if IsAuthorizedAtHome(c, n) {
-		return n.Home(), false
+		return n.Home()
 	}
 	if ino, err := rest.Inode(c); err == nil && len(st.buckets[ino]) > 0 {
-		return st.buckets[ino][0], false
+		return st.buckets[ino][0]
 	}
-	return 0, false
+	return 0
 }

@@ -29,7 +29,7 @@ func TestWriteReportsTheQuotaWhenAllGrantsAreTaken(t *testing.T) {
 		must(t, err)
 		for i := range namespace.MaxGrants {
 			token := replication.Token{Session: object.ClientID{1, byte(i >> 8), byte(i)}, Seq: 1}
-			_, err := s.cluster.Nodes[0].Store().Reserve(replication.WithToken(ctx, token), s.root, replication.ReserveOptions{Least: 1, Most: 1, QuotaOnly: true})
+			_, err := s.cluster.Nodes[0].Store().Reserve(replication.WithToken(ctx, token), s.root, replication.ReserveOptions{Least: 1, Most: 1})
 			must(t, err)
 		}
 

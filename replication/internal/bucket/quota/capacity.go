@@ -29,10 +29,10 @@ const (
 // reserved on them. since is as for remoteSpace.
 func (enf *Enforcer) capacity(
 	ctx context.Context, scheme object.Scheme, since time.Time,
-) (u types.Usage, reservedBytes int64, err error) {
+) (u types.Usage, reserved reservedBytes, err error) {
 	others := enf.remoteSpace(ctx, since)
 	own, err := enf.localSpace(ctx)
-	reservedBytes = sumReserved(own.Reserved, others)
+	reserved = sumReserved(own.Reserved, others)
 	all := map[control.NodeID]spaceReport{control.NodeID(enf.Cluster.NodeID): own}
 	maps.Copy(all, others)
 	var active, draining []types.Usage
@@ -50,7 +50,7 @@ func (enf *Enforcer) capacity(
 		active = append(active, draining...)
 	}
 	if len(active) == 0 {
-		return u, 0, err
+		return u, reservedBytes{}, err
 	}
 	usable := func(scheme object.Scheme, part func(types.Usage) uint64) uint64 {
 		free := make([]uint64, len(active))
@@ -64,7 +64,7 @@ func (enf *Enforcer) capacity(
 		FreeBytes:   usable(scheme, func(u types.Usage) uint64 { return u.FreeBytes }),
 		TotalInodes: usable(object.DefaultScheme, func(u types.Usage) uint64 { return u.TotalInodes }),
 		FreeInodes:  usable(object.DefaultScheme, func(u types.Usage) uint64 { return u.FreeInodes }),
-	}, reservedBytes, nil
+	}, reserved, nil
 }
 
 func takesChunks(node *control.Node) bool {
@@ -108,51 +108,39 @@ func (enf *Enforcer) schemeAt(ctx context.Context, id object.InodeID) (object.Sc
 // its bucket's quota. Inode 0 selects the default scheme and no quota. An unresponsive node counts
 // with its last report.
 func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usage, error) {
-	now := time.Now()
-	scheme, err := enf.schemeAt(ctx, ino)
-	if err != nil {
-		return types.Usage{}, err
+	disks, quota, err := enf.capacitiesAt(ctx, ino)
+	u := disks
+	if quota.TotalBytes > 0 {
+		u.TotalBytes, u.FreeBytes = min(u.TotalBytes, quota.TotalBytes), min(u.FreeBytes, quota.FreeBytes)
 	}
-	u, _, err := enf.capacity(ctx, scheme, now)
-	if err != nil {
-		return u, err
+	if quota.TotalInodes > 0 {
+		u.TotalInodes, u.FreeInodes = min(u.TotalInodes, quota.TotalInodes), min(u.FreeInodes, quota.FreeInodes)
 	}
-	return enf.WithinQuota(ctx, ino, u, now)
-}
-
-// WithinQuota limits a capacity by the quota of an inode's bucket, by a tally that started after since.
-// Inode 0 has no quota.
-func (enf *Enforcer) WithinQuota(ctx context.Context, ino object.InodeID, u types.Usage, since time.Time) (types.Usage, error) {
-	if ino == 0 {
-		return u, nil
-	}
-	q, ok, err := enf.QuotaAt(ctx, ino)
-	if err != nil || !ok {
-		return u, err
-	}
-	left, err := enf.remaining(ctx, q, since)
-	bound := func(total, free *uint64, quota, left int64) {
-		if quota > 0 {
-			u.Quota = u.Quota || uint64(left) < *free
-			*total, *free = min(*total, uint64(quota)), min(*free, uint64(left))
-		}
-	}
-	bound(&u.TotalBytes, &u.FreeBytes, q.Bytes, left.Bytes)
-	bound(&u.TotalInodes, &u.FreeInodes, q.Inodes, left.Inodes)
+	u.Quota = u.FreeBytes < disks.FreeBytes || u.FreeInodes < disks.FreeInodes
 	return u, err
 }
 
-// FreeSpace estimates how many more bytes fit in a file's bucket, and reports whether space is low. A
-// client that buffers writes should then request a reservation.
-func (enf *Enforcer) FreeSpace(ctx context.Context, ino *object.Inode) (left int64, low bool) {
-	left, low = enf.FreeDisks(ctx, ino.Scheme)
-	if quota, low := enf.FreeQuota(ctx, ino.ChargedBucket()); low && quota < left {
-		return quota, true
+// capacitiesAt returns the capacity of the disks for an inode's scheme, and that of its bucket's quota. A
+// total of the latter is 0 if the quota has no such limit.
+func (enf *Enforcer) capacitiesAt(ctx context.Context, ino object.InodeID) (disks, quota types.Usage, err error) {
+	now := time.Now()
+	scheme, err := enf.schemeAt(ctx, ino)
+	if err != nil {
+		return disks, quota, err
 	}
-	return left, low
+	if disks, _, err = enf.capacity(ctx, scheme, now); err != nil {
+		return disks, quota, err
+	}
+	q, ok, err := enf.QuotaAt(ctx, ino)
+	if err != nil || !ok {
+		return disks, quota, err
+	}
+	left, err := enf.remaining(ctx, q, now)
+	return disks, types.Usage{TotalBytes: uint64(q.Bytes), FreeBytes: uint64(left.Bytes), TotalInodes: uint64(q.Inodes), FreeInodes: uint64(left.Inodes)}, err
 }
 
-// FreeDisks is like FreeSpace, but considers only the disks.
+// FreeDisks estimates how many more bytes of a scheme fit on the disks, up to lowSpace, and reports
+// whether that is low. A client that buffers writes should then request a reservation.
 func (enf *Enforcer) FreeDisks(ctx context.Context, scheme object.Scheme) (left int64, low bool) {
 	left = lowSpace
 	if u, _, err := enf.capacity(ctx, scheme, time.Time{}); err == nil {
@@ -161,7 +149,7 @@ func (enf *Enforcer) FreeDisks(ctx context.Context, scheme object.Scheme) (left 
 	return left, left < lowSpace
 }
 
-// FreeQuota is like FreeSpace, but considers only the quota of the bucket with the given root.
+// FreeQuota is like FreeDisks, but for the quota of the bucket with the given root.
 func (enf *Enforcer) FreeQuota(ctx context.Context, bucket object.InodeID) (left int64, low bool) {
 	if s := enf.Cluster.State(); s != nil && len(s.Quotas) > 0 {
 		if q, ok := s.Quota(bucket); ok && q.Bytes > 0 {

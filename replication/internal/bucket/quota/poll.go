@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -49,6 +50,11 @@ func (enf *Enforcer) serveSpace(ctx context.Context, _ transport.Peer, _ []byte)
 	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
 	report, _ := enf.localSpace(ctx)
+	if !enf.Cluster.Uses(formats.Rules25) {
+		for i := range report.Reserved {
+			report.Reserved[i].Tenant = 0
+		}
+	}
 	return cbor.Marshal(report)
 }
 

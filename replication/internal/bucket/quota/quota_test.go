@@ -40,7 +40,7 @@ func TestReservationsAreBounded(t *testing.T) {
 	for bucket := range object.InodeID(maxReservations/maxBucketReservations + 1) {
 		granted := 0
 		for range maxBucketReservations + 1 {
-			if _, _, err := rs.request(reservationKey{types.RandomID(), bucket}, 1, true); err == nil {
+			if _, _, err := rs.request(reservationKey{types.RandomID(), bucket}, 1, 0); err == nil {
 				granted++
 			}
 		}

@@ -31,9 +31,8 @@ type ReserveOptions struct {
 	Least, Most int64
 	// LeastFiles and MostFiles are the same for files and directories, which only a quota limits.
 	LeastFiles, MostFiles int64
-	// QuotaOnly neither checks nor reserves disk space. It is for clients that may not learn how
-	// full the disks are.
-	QuotaOnly bool
+	// Tenant names the client's user if that may write only some buckets. See tenant.go.
+	Tenant string
 }
 
 // Reservation is the result of Reserve.
@@ -78,45 +77,52 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut txn.Mutation, dir object.I
 	if err != nil {
 		return Reservation{}, err
 	}
-	if !ok {
-		r, err := enf.reserveHere(ctx, key, o)
-		r.Files = o.MostFiles
-		return r, err
-	}
-	grant, err := enf.reserveGrant(ctx, mut, q, o)
-	if err != nil || o.QuotaOnly || grant.Bytes < o.Least {
-		return grant, err
+	r := Reservation{Bytes: o.Most, Files: o.MostFiles}
+	if ok {
+		if r, err = enf.reserveGrant(ctx, mut, q, o); err != nil || r.Bytes < o.Least {
+			return r, err
+		}
 	}
 	scheme, err := enf.schemeAt(ctx, key.bucket)
-	if _, low := enf.FreeDisks(ctx, scheme); err != nil || !low {
-		return grant, err
+	if err != nil {
+		return r, err
 	}
-	o.Most = grant.Bytes
-	disks, err := enf.reserveHere(ctx, key, o)
-	if grant.Bytes, grant.Anywhere = disks.Bytes, false; disks.Bytes < o.Least {
-		grant.Quota, grant.Contested = false, disks.Contested
+	if ok || o.Tenant != "" {
+		if _, low := enf.FreeDisks(ctx, scheme); !low {
+			return r, nil
+		}
 	}
-	return grant, err
+	o.Most = r.Bytes
+	disks, err := enf.reserveHere(ctx, key, scheme, o)
+	r.Bytes, r.Anywhere = disks.Bytes, false
+	if disks.Bytes < o.Least {
+		r.Quota, r.Contested = false, disks.Contested
+	}
+	return r, err
 }
 
 // reserveHere makes a reservation in this node's memory.
-func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, o ReserveOptions) (Reservation, error) {
-	want := o.Least
-	if o.Most > o.Least {
-		estimate, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Time{})
+func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, scheme object.Scheme, o ReserveOptions) (Reservation, error) {
+	want, tenant := o.Least, tenantOf(o.Tenant)
+	if o.Most > o.Least || tenant != 0 {
+		estimate, err := enf.headroomOf(ctx, scheme, tenant, time.Time{})
 		if err != nil {
 			return Reservation{}, err
 		}
-		want += min(o.Most-o.Least, max(0, estimate.available+enf.reservations.granted(key)-o.Least)/spareDivisor)
+		has := enf.reservations.granted(key)
+		want += min(o.Most-o.Least, max(0, estimate.available+has-o.Least)/spareDivisor)
+		if tenant != 0 { // even a request that is refused takes space from others until then
+			want = min(want, max(has, estimate.left))
+		}
 	}
 	// Record the request before polling the other nodes, so that of two requests for the last space
 	// at least one sees the other.
-	r, more, err := enf.reservations.request(key, want, !o.QuotaOnly)
+	r, more, err := enf.reservations.request(key, want, tenant)
 	if err != nil || more == 0 {
 		return Reservation{Bytes: want}, err
 	}
 	had := want - more
-	now, err := enf.headroomOf(ctx, key.bucket, o.QuotaOnly, time.Now())
+	now, err := enf.headroomOf(ctx, scheme, tenant, time.Now())
 	if got := min(more, now.available+more); err == nil && had+got >= o.Least {
 		enf.reservations.grant(r, more, max(0, got))
 		return Reservation{Bytes: had + max(0, got)}, nil
@@ -125,45 +131,47 @@ func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, o Rese
 	return Reservation{Bytes: had, Contested: now.left >= o.Least}, err
 }
 
-// headroom is the free space of a bucket, in bytes.
+// headroom is the disk space that a client can reserve, in bytes.
 type headroom struct {
 	left      int64 // ignoring reservations
 	available int64 // after all reservations and requests; may be negative
 }
 
-// headroomOf returns the free disk space for a bucket, which is unlimited with quotaOnly. since is as for remoteSpace.
-func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, quotaOnly bool, since time.Time) (headroom, error) {
-	const unlimited = math.MaxInt64 / 4
-	if quotaOnly {
-		return headroom{left: unlimited, available: unlimited}, nil
+// headroomOf returns the headroom for data of a scheme. tenant may be 0, and since is as for remoteSpace.
+func (enf *Enforcer) headroomOf(ctx context.Context, scheme object.Scheme, tenant tenantID, since time.Time) (headroom, error) {
+	u, reserved, err := enf.capacity(ctx, scheme, since)
+	free := int64(min(u.FreeBytes, math.MaxInt64/4))
+	h := headroom{left: free, available: free - reserved.all}
+	if tenant != 0 {
+		h = h.ofTenant(reserved.byTenant[tenant])
 	}
-	scheme, err := enf.schemeAt(ctx, bucket)
-	if err != nil {
-		return headroom{}, err
-	}
-	u, reservedBytes, err := enf.capacity(ctx, scheme, since)
-	free := int64(min(u.FreeBytes, unlimited))
-	return headroom{left: free, available: free - reservedBytes}, err
+	return h, err
+}
+
+// reservedBytes is how much disk space is reserved or requested.
+type reservedBytes struct {
+	all      int64
+	byTenant map[tenantID]int64
 }
 
 // sumReserved sums the reservations of disk space. A session that switched nodes leaves a
 // reservation behind, so each counts once: with this node's value, or else with the largest.
-func sumReserved(own []reservationInfo, others map[control.NodeID]spaceReport) (sum int64) {
-	bytes := map[reservationKey]int64{}
+func sumReserved(own []reservationInfo, others map[control.NodeID]spaceReport) reservedBytes {
+	counted := map[reservationKey]reservationInfo{}
 	for _, report := range others {
 		for _, r := range report.Reserved {
-			if key := (reservationKey{r.Session, r.Bucket}); r.OnDisks {
-				bytes[key] = max(bytes[key], r.Bytes)
+			if key := (reservationKey{r.Session, r.Bucket}); r.OnDisks && r.Bytes > counted[key].Bytes {
+				counted[key] = r
 			}
 		}
 	}
 	for _, r := range own {
-		if r.OnDisks {
-			bytes[reservationKey{r.Session, r.Bucket}] = r.Bytes
-		}
+		counted[reservationKey{r.Session, r.Bucket}] = r
 	}
-	for _, b := range bytes {
-		sum += b
+	sum := reservedBytes{byTenant: map[tenantID]int64{}}
+	for _, r := range counted {
+		sum.all += r.Bytes
+		sum.byTenant[r.Tenant] += r.Bytes
 	}
 	return sum
 }
@@ -181,7 +189,10 @@ type reservationInfo struct {
 	Session object.ClientID `cbor:"1,keyasint"`
 	Bucket  object.InodeID  `cbor:"2,keyasint"`
 	Bytes   int64           `cbor:"3,keyasint"`
-	OnDisks bool            `cbor:"4,keyasint,omitempty"`
+	// OnDisks is false only in the reports of 0.5.0, for a reservation that takes no disk space.
+	OnDisks bool `cbor:"4,keyasint,omitempty"`
+	// Tenant is reported since formats.Rules25.
+	Tenant tenantID `cbor:"5,keyasint,omitempty"`
 }
 
 type reservationKey struct {
@@ -193,7 +204,7 @@ type reservationKey struct {
 type reservation struct {
 	bytes     int64 // available to the session's writes
 	requested int64 // requested in addition, and not yet decided
-	onDisks   bool
+	tenant    tenantID
 	until     time.Time
 }
 
@@ -234,14 +245,14 @@ func (rs *reservations) list() (all []reservationInfo) {
 	defer rs.mu.Unlock()
 	rs.sweep()
 	for key, r := range rs.all {
-		all = append(all, reservationInfo{key.session, key.bucket, r.bytes + r.requested, r.onDisks})
+		all = append(all, reservationInfo{key.session, key.bucket, r.bytes + r.requested, true, r.tenant})
 	}
 	return all
 }
 
 // request renews a reservation and lowers it to want. If want is higher, it returns the difference,
 // and the caller must call grant.
-func (rs *reservations) request(key reservationKey, want int64, onDisks bool) (r *reservation, more int64, err error) {
+func (rs *reservations) request(key reservationKey, want int64, tenant tenantID) (r *reservation, more int64, err error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.sweep()
@@ -262,7 +273,7 @@ func (rs *reservations) request(key reservationKey, want int64, onDisks bool) (r
 		r = &reservation{}
 		rs.all[key] = r
 	}
-	r.bytes, r.onDisks, r.until = min(r.bytes, want), onDisks, time.Now().Add(reservationLease)
+	r.bytes, r.tenant, r.until = min(r.bytes, want), tenant, time.Now().Add(reservationLease)
 	more = want - r.bytes
 	r.requested += more
 	return r, more, nil
