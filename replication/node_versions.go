@@ -62,6 +62,10 @@ func (n *Node) NeedsSnap(ctx context.Context, file *object.Inode) (bool, error) 
 	return n.versions.NeedsSnapshot(ctx, file)
 }
 
+// CheckWritable returns the refusal that any change of a file's content would get, such as for an object
+// lock, or nil.
+func (n *Node) CheckWritable(file *object.Inode) error { return n.files.CheckWritable(file) }
+
 // Snap keeps a file's content as a version before the file is changed in place.
 func (n *Node) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
 	return n.files.Snapshot(ctx, ino, dir, name)

@@ -312,7 +312,7 @@ func (n *Node) wireTree() {
 		RecallBriefly: func(ctx context.Context, root object.InodeID) error { return n.snapshots.RecallBriefly(ctx, root) },
 	}
 	n.files = &files.Service{
-		Background: n.background, Coord: n.coord, OpenFiles: n.openFiles,
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, OpenFiles: n.openFiles,
 		Content: n.content, Paths: n.paths, Quota: n.quota, Encryption: n.encryption,
 		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Buckets: n.buckets,
 		Pipeline: n.pipeline, ChunkSize: n.cfg.ChunkSize,

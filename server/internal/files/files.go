@@ -2,6 +2,7 @@
 package files
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -23,6 +24,7 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	Accessed(ctx context.Context, reads []replication.Access) error
+	CheckWritable(file *object.Inode) error
 	CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error)
 	Discard(ctx context.Context, ino, draft object.InodeID) (*object.Inode, error)
 	Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error)
@@ -93,7 +95,7 @@ func (s *Service) resolve(c *gin.Context) error {
 	return s.IO.WriteJSON(c, http.StatusOK, s.Records.Of(c, n))
 }
 
-// getAttr is GET /fs/inodes/:inode[?content=N&known=VERSION].
+// getAttr is GET /fs/inodes/:inode[?content=N&known=VERSION|?room].
 func (s *Service) getAttr(c *gin.Context, ino object.InodeID) error {
 	q := rest.Query(c)
 	if scope.IsRestrictedRoot(c, ino) {
@@ -110,9 +112,23 @@ func (s *Service) getAttr(c *gin.Context, ino object.InodeID) error {
 	if err != nil || !q.Has("room") {
 		return s.Records.Write(c, n, err, "getattr", "")
 	}
+	return object.WithOp(s.openToWrite(c, n), "open", "", "")
+}
+
+// openToWrite responds to a client that is about to buffer writes. Programs ignore what close returns,
+// so it gets the refusal that those writes would.
+func (s *Service) openToWrite(c *gin.Context, n *object.Inode) (err error) {
+	if scope.IsRestricted(c) {
+		err = s.Scope.Authorize(c, n.ID, auth.Write)
+	} else { // it may still be restricted in writing
+		err = s.Scope.Admit(c, rest.Write|rest.Scoped)
+	}
+	if err = cmp.Or(err, s.Node.CheckWritable(n)); err != nil {
+		return err
+	}
 	opened := *n // do not modify the engine's record
 	if opened.Keeps, err = s.Node.NeedsSnap(c.Request.Context(), n); err != nil {
-		return object.WithOp(err, "getattr", "", "")
+		return err
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, s.Records.WithSpace(c, &opened))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
@@ -27,6 +28,7 @@ import (
 // Service is safe for concurrent use.
 type Service struct {
 	Background *background.Runner
+	Cluster    *member.Member
 	Coord      *txn.Coordinator
 	OpenFiles  *openfiles.Service
 	Content    *content.Store
