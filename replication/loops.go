@@ -23,6 +23,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.events.RunFeeds)
 	n.background.Go(n.delegations.RunSweeper)
 	n.background.Go(n.locks.ExpireLeases)
+	n.background.Go(n.locks.ContestForWaiters)
 	n.background.Go(n.locks.DetectDeadlocks)
 	n.background.Go(func() { n.pins.Run(n.background.Context()) })
 	n.jobs.Start(n.background.Context(), n.jobTable()...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,7 +36,7 @@ func (n *Node) LockRecalls(ctx context.Context, s object.ClientID, wait time.Dur
 
 // OpenLease registers a session for locking, and returns the period of its client lease.
 func (n *Node) OpenLease(ctx context.Context, s object.ClientID) (time.Duration, error) {
-	return n.locks.OpenLease(ctx, s)
+	return n.locks.OpenLease(ctx, s, fair.Owner(ctx))
 }
 
 // RenewLease renews a session's client lease.

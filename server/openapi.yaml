@@ -1011,7 +1011,7 @@ paths:
       operationId: draft
       x-mount-only: true
       summary: Create a draft of this file, to collect changes that become visible together
-      description: A draft is an empty unnamed file, written and read by inode number. It counts towards the quota, and is deleted with its file or after an hour without writes.
+      description: A draft is an empty unnamed file, written and read by inode number. It counts towards the quota, and is deleted with its file or after a day without writes.
       responses: {"201": {$ref: "#/components/responses/Inode"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/publish:
     parameters: [{$ref: "#/components/parameters/inode"}]
@@ -1560,7 +1560,7 @@ paths:
       operationId: listClients
       summary: List the mounts that hold delegations or a client lease
       description: >-
-        Requires the owner role on all buckets. The user and address are known only for mounts that have asked for delegations. `problems`
+        Requires the owner role on all buckets. The address is known only for mounts that have asked for delegations. `problems`
         names the nodes and partitions that did not respond.
       responses:
         "200": {description: The clients, content: {application/json: {schema: {$ref: "#/components/schemas/ClusterClients"}}}}
@@ -3843,7 +3843,7 @@ components:
               address: {type: string}
               directories: {type: integer, description: delegated to it}
               active: {type: boolean, description: it may be using its delegations}
-              lease: {type: string, enum: [none, active, ending]}
+              lease: {type: string, enum: [none, active, lapsed, ending], description: "lapsed: the client is silent, and its session ends if its locks are wanted"}
               locked_files: {type: integer}
         problems: {type: array, items: {type: string}, description: nodes and partitions that did not respond}
     Eviction:

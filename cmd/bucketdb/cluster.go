@@ -459,8 +459,9 @@ func (a *app) clientsCommand() *cobra.Command {
 		Use:   "clients",
 		Short: "List the mounts that hold delegations or file locks",
 		Long: `List the mounts that hold delegations or a client lease, which file locks need. An idle mount
-keeps its delegated directories but delays no writer. The user and address are known only for
-mounts that have asked for delegations. Nodes and partitions that did not respond are listed
+keeps its delegated directories but delays no writer. A mount whose client lease has lapsed is
+silent: it keeps its locks for a day, unless another client wants one. The address is known only
+for mounts that have asked for delegations. Nodes and partitions that did not respond are listed
 below the table. The command needs the owner role.`,
 	}, (*api.Client).ClusterClients, a.printClients)
 	c.AddCommand(a.evictCommand())

@@ -132,6 +132,7 @@ var floors = map[string]int{
 	"replication/internal/data/rewrite":    68,
 
 	"replication/internal/mounts":             0,
+	"replication/internal/mounts/absence":     62,
 	"replication/internal/mounts/events":      64,
 	"replication/internal/mounts/locks":       64,
 	"replication/internal/mounts/openfiles":   64,

@@ -60,6 +60,12 @@ func (r *Request) Schedule(s *Scheduler, cost Cost, timeout time.Duration) bool 
 	return t != nil
 }
 
+// Owner is User without the lane, for what a user keeps beyond a request.
+func Owner(ctx context.Context) string {
+	user, _, _ := strings.Cut(User(ctx), laneSeparator)
+	return user
+}
+
 // User returns the user for whom ctx works.
 func User(ctx context.Context) string {
 	if r := requestOf(ctx); r != nil {

@@ -79,8 +79,8 @@ const (
 	SessionIdle Knob = "life of an idle session"
 	// The cluster keeps them for at least the minute between two looks at the sessions.
 	ReservedIDLife Knob = "time for which a mount uses reserved inode IDs"
-	// A mount that is away for longer loses the changes in its drafts.
-	DraftLife Knob = "life of an idle draft"
+	// A mount that is away for longer loses its session, its open files without a name, and its drafts.
+	AbsenceLimit Knob = "time for which a client may be silent"
 	// A mount that is away for longer loses the space that it has reserved.
 	LapsedGrantLife  Knob = "life of a lapsed grant"
 	IdleShareLife    Knob = "life of an unused quota share"
@@ -121,7 +121,7 @@ var Knobs = map[Knob][]int64{
 	EventRing:         {32, 256},
 	SessionIdle:       {int64(3 * time.Minute)},
 	ReservedIDLife:    {int64(30 * time.Second)},
-	DraftLife:         {int64(2 * time.Minute)},
+	AbsenceLimit:      {int64(2 * time.Minute)},
 	LapsedGrantLife:   {int64(2 * time.Minute)},
 	IdleShareLife:     {int64(30 * time.Second)},
 	AuditEvery:        {int64(10 * time.Second), int64(30 * time.Second)},
@@ -153,6 +153,7 @@ const (
 	ListingRepeated     Probe = "a listing was repeated"
 	RecallTimedOut      Probe = "a delegation's recall timed out"
 	ClaimInGrace        Probe = "an entry waited for a claim in its grace"
+	LeaseLapsed         Probe = "a session outlived its client lease"
 	LeaseExpired        Probe = "a client lease expired"
 	SessionUnsure       Probe = "a mount was unsure of its session"
 	SessionConfirmed    Probe = "an unsure session was confirmed"
@@ -193,7 +194,7 @@ var Probes = []Probe{
 	TokenReplayed, RetryFenced, EntryRepeated, TransactionYielded, TransactionResolved,
 	TransactionSwept, PathEpochRetry, Redirected, ShareRefilled, StepCompleted, WriterFrozen,
 	ThawedByTimeout, WideSnapshot, RenameAbandoned, ListingRepeated, RecallTimedOut, ClaimInGrace,
-	LeaseExpired, SessionUnsure, SessionConfirmed, LocksLost, QueuedCallRefused, BatchTailKept,
+	LeaseLapsed, LeaseExpired, SessionUnsure, SessionConfirmed, LocksLost, QueuedCallRefused, BatchTailKept,
 	DraftPublished, Spilled, FlushRetried, EventGap, ImageInstalled, Resigned, ChunkQuarantined,
 	DiskFailed, PackCompacted, ChunkChangedDisk, ChunkRepaired, DegradedRead, OrphanRemoved, StagedDropped,
 	IdleSessionEnded, ExtentsConsolidated, QuotaRefused, GrantsRecalled, SharesRecalled,

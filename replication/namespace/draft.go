@@ -210,15 +210,15 @@ func (s *state) strayIfOther(r *inodeRec, got []object.Extent) {
 	}
 }
 
-// draftVersion is the Version of a draft that may yet be published; 0: it is gone, or its file is.
-func (v *View) draftVersion(id object.InodeID) (uint64, error) {
+// draftVersion is the Version of a draft that may yet be published, and its ctime; 0: it is gone, or its file is.
+func (v *View) draftVersion(id object.InodeID) (version uint64, written int64, _ error) {
 	var d, file inodeRec
 	ok, err := v.load(inodeKey(id), &d)
 	if ok && err == nil {
 		ok, err = v.load(inodeKey(d.I.DraftOf), &file)
 	}
 	if !ok {
-		return 0, err
+		return 0, 0, err
 	}
-	return d.I.Version, err
+	return d.I.Version, d.I.Ctime, err
 }

@@ -15,7 +15,7 @@ type LeaseState uint8
 
 // The states, in order; none is left for an earlier one.
 const (
-	LeaseActive LeaseState = iota + 1 // it is renewed, and may lock
+	LeaseActive LeaseState = iota + 1 // it may be renewed, and may lock
 	LeaseEnding                       // it is not renewed any more; its entries may still be applied
 	LeaseFenced                       // no partition applies an entry of it
 )
@@ -23,6 +23,9 @@ const (
 type leaseRec struct {
 	State LeaseState `cbor:"1,keyasint"`
 	Began int64      `cbor:"2,keyasint"` // proposer's clock, for people who look at it
+	// Since formats.Rules25.
+	User   string `cbor:"3,keyasint,omitempty"`
+	Lapsed int64  `cbor:"4,keyasint,omitempty"` // see Lease
 }
 
 // SetLease brings sessions to a state; of partition 0. Active is where a session
@@ -34,6 +37,10 @@ type SetLease struct {
 	// Term, where it is not 0: only in an entry of that raft term. Who ends what was not
 	// renewed knows so of the term in which it led, and of no later one.
 	Term uint64 `cbor:"3,keyasint,omitempty"`
+	// User owns the sessions that begin. Since formats.Rules25, as is Lapsed.
+	User string `cbor:"4,keyasint,omitempty"`
+	// Lapsed, if set, takes the place of State. It records whether the leases of active sessions have lapsed.
+	Lapsed *bool `cbor:"5,keyasint,omitempty"`
 }
 
 // EndSessions fences sessions: no later entry with a token of theirs does anything here.
@@ -54,14 +61,24 @@ func (s *state) setLease(c *SetLease) *Result {
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "this was decided by a previous leader", Again: true}
 	}
 	for _, session := range c.Sessions {
-		if bad := s.setLeaseOf(session, c.State); bad != nil {
+		if c.Lapsed != nil {
+			s.markLapsed(session, *c.Lapsed)
+		} else if bad := s.setLeaseOf(session, c.State, c.User); bad != nil {
 			return bad
 		}
 	}
 	return &Result{}
 }
 
-func (s *state) setLeaseOf(session object.ClientID, to LeaseState) *Result {
+func (s *state) markLapsed(session object.ClientID, lapsed bool) {
+	var rec leaseRec
+	if s.load(leaseKey(session), &rec) && rec.State == LeaseActive && lapsed != (rec.Lapsed != 0) {
+		rec.Lapsed = valueIf(lapsed, s.now)
+		s.store(leaseKey(session), &rec)
+	}
+}
+
+func (s *state) setLeaseOf(session object.ClientID, to LeaseState, user string) *Result {
 	var rec leaseRec
 	has := s.load(leaseKey(session), &rec)
 	switch to {
@@ -70,7 +87,7 @@ func (s *state) setLeaseOf(session object.ClientID, to LeaseState) *Result {
 			return errEnded()
 		}
 		if !has {
-			s.store(leaseKey(session), &leaseRec{State: LeaseActive, Began: s.now})
+			s.store(leaseKey(session), &leaseRec{State: LeaseActive, Began: s.now, User: user})
 		}
 	case LeaseEnding, LeaseFenced:
 		if has && rec.State == to-1 {
@@ -129,6 +146,10 @@ type Lease struct {
 	Session object.ClientID
 	State   LeaseState
 	Began   time.Time
+	User    string
+	// Lapsed is the date in Unix nanoseconds at which a leader found the session silent, or 0. It may lag behind a
+	// renewal, so it never ends a session by itself.
+	Lapsed int64
 }
 
 // Lease is the state of a session's lease, 0 when there is none; of a view of partition 0.
@@ -145,7 +166,7 @@ func (v *View) Leases(fn func(Lease)) error {
 		if err := codec.dec.Unmarshal(b, &rec); err != nil {
 			return false, object.Errorf(object.KindCorrupt, "lease %x cannot be read: %w", k, err)
 		}
-		fn(Lease{Session: object.ClientID(k[1:17]), State: rec.State, Began: time.Unix(0, rec.Began)})
+		fn(Lease{Session: object.ClientID(k[1:17]), State: rec.State, Began: time.Unix(0, rec.Began), User: rec.User, Lapsed: rec.Lapsed})
 		return true, nil
 	})
 }

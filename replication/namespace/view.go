@@ -403,6 +403,8 @@ type Garbage struct {
 	Whole bool `cbor:"-"`
 	// Draft is the inode's Version, where it is a draft that may yet be published.
 	Draft uint64 `cbor:"-"`
+	// Written is the date of that version in Unix nanoseconds, or 0 if the draft is still empty.
+	Written int64 `cbor:"-"`
 }
 
 // Garbage lists up to limit pieces from (at, ord) on, oldest first.
@@ -421,7 +423,7 @@ func (v *View) Garbage(at uint64, ord uint8, limit int) (list []Garbage, err err
 	})
 	for _, i := range drafts {
 		if err == nil {
-			list[i].Draft, err = v.draftVersion(list[i].Inode)
+			list[i].Draft, list[i].Written, err = v.draftVersion(list[i].Inode)
 		}
 	}
 	return list, err

@@ -10,13 +10,14 @@ import (
 // mount.
 type ClusterClient struct {
 	ID string `json:"id"`
-	// User and Address are known only for a client that has asked for delegations.
+	// Address is known only for a client that has asked for delegations, and User also for one with a client lease.
 	User    string `json:"user,omitempty"`
 	Address string `json:"address,omitempty"`
 	// Directories counts its delegations. While it is Active, it may be using them.
 	Directories int  `json:"directories"`
 	Active      bool `json:"active"`
-	// Lease is the state of its client lease: "none", "active" or "ending".
+	// Lease is the state of its client lease: "none", "active", "lapsed" or "ending". A lapsed client is silent, and
+	// its session ends if its locks are wanted.
 	Lease       string `json:"lease"`
 	LockedFiles int    `json:"locked_files"`
 }

@@ -111,14 +111,14 @@ type Lease struct {
 }
 
 // OpenLease starts this session's client lease, which locks need, and returns its duration. Renew
-// it within that time, measured from before the call. Otherwise the cluster ends the session and
-// releases its locks, and its mutations fail with KindSessionEnded.
+// it within that time, measured from before the call. Otherwise the cluster ends the session as soon as
+// another one wants its locks, or after a day. Its mutations then fail with KindSessionEnded.
 func (c *Client) OpenLease(ctx context.Context) (time.Duration, error) {
 	return c.lease(ctx, "register session", http.MethodPost)
 }
 
 // RenewLease restarts the client lease at some moment during the call. It fails with
-// KindSessionEnded if the lease has expired.
+// KindSessionEnded if the session has ended.
 func (c *Client) RenewLease(ctx context.Context) (time.Duration, error) {
 	return c.lease(ctx, "renew session", http.MethodPut)
 }

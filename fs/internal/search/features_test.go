@@ -222,7 +222,7 @@ func weighted[F any](s *swarm, actions []action[F]) (deck []action[F]) {
 }
 
 // cleanupKnobs are short in every world, so that it can wait for the work that they time.
-var cleanupKnobs = []simhook.Knob{simhook.SessionIdle, simhook.ReservedIDLife, simhook.DraftLife, simhook.LapsedGrantLife, simhook.IdleShareLife,
+var cleanupKnobs = []simhook.Knob{simhook.SessionIdle, simhook.ReservedIDLife, simhook.AbsenceLimit, simhook.LapsedGrantLife, simhook.IdleShareLife,
 	simhook.AuditEvery, simhook.BalanceEvery, simhook.CompareEvery, simhook.EarlierPointLife, simhook.ExpireEvery}
 
 // armHooks draws the fault points and the knobs.

@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/absence"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -179,7 +179,7 @@ func TestAbandonedDraftGoes(t *testing.T) {
 		WriteAt(t, n, d.ID, 0, RandomBytes(1, 100_000))
 		WantUsage(t, n, "box", before.Plus(replication.BucketUsage{Bytes: 100_000, Inodes: 1}))
 		NoChunksLeft(t, n)
-		if kept := time.Since(written); kept < reclaim.DraftLeases*cfg.LeasePeriod {
+		if kept := time.Since(written); kept < absence.Leases*cfg.LeasePeriod {
 			t.Errorf("it was kept for %v only", kept)
 		}
 		WantUsage(t, n, "box", before)

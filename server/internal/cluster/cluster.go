@@ -353,17 +353,19 @@ func (s *Service) listClients(c *gin.Context) error {
 		out.Clients[i] = api.ClusterClient{
 			ID: client.Session.String(), User: client.User, Address: client.Address,
 			Directories: client.Directories, Active: client.Active,
-			Lease: leaseStateText(client.Lease), LockedFiles: client.LockedFiles,
+			Lease: leaseStateText(client.Lease, client.Lapsed), LockedFiles: client.LockedFiles,
 		}
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }
 
-func leaseStateText(state namespace.LeaseState) string {
-	switch state {
-	case 0:
+func leaseStateText(state namespace.LeaseState, lapsed bool) string {
+	switch {
+	case state == 0:
 		return "none"
-	case namespace.LeaseActive:
+	case state == namespace.LeaseActive && lapsed:
+		return "lapsed"
+	case state == namespace.LeaseActive:
 		return "active"
 	}
 	return "ending"

@@ -29,6 +29,7 @@ const (
 	MethodLockWait   uint16 = 0x71 // locks: long poll for one lock
 	MethodLockQueues uint16 = 0x72 // locks: collect wait edges
 	MethodLockBatch  uint16 = 0x73 // locks: long poll for many locks
+	MethodContest    uint16 = 0x74 // locks: end those of these sessions whose lease has lapsed
 
 	MethodDelegate    uint16 = 0x78 // delegations: list a directory at its leader, and delegate it
 	MethodDelegations uint16 = 0x79 // delegations: long poll for recalls and leases
@@ -67,6 +68,7 @@ var MethodNames = map[uint16]string{
 	MethodUploads: "Uploads", MethodEvents: "Events", MethodStatus: "Peer", MethodInfo: "Facts",
 	MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead", MethodSpace: "Room",
 	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
+	MethodContest:  "Contest",
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load", MethodProbe: "Probe",
 	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",

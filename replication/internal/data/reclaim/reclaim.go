@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/absence"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/pins"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -154,9 +155,12 @@ func (gc *Collector) reclaimList(ctx context.Context, p *progress, list []namesp
 	if err != nil {
 		return list[0].At, true, err
 	}
-	cmd := &namespace.Reclaim{Seen: seen}
+	cmd, now := &namespace.Reclaim{Seen: seen}, absence.Now(gc.Cluster, gc.LeasePeriod)
+	if !absence.IsAllowed(gc.Cluster) { // a draft lasts for an hour of this leader's time
+		now.Limit, now.Date = now.Grace(), time.Time{}
+	}
 	for i, g := range list {
-		if free[i] && !p.drafts.isActive(g, simhook.Size(simhook.DraftLife, DraftLeases*gc.LeasePeriod), gc.Cluster.Awake.Now()) {
+		if free[i] && !p.drafts.isActive(g, now) {
 			cmd.Items = append(cmd.Items, g)
 		} else if !skipped {
 			first, skipped = g.At, true
@@ -222,11 +226,7 @@ func (gc *Collector) deleteReleased(ctx context.Context, refs []namespace.ChunkR
 	return nil
 }
 
-// DraftLeases is how many lease periods an idle draft survives: an hour by default.
-const DraftLeases = 120
-
-// draftTracker records when the leader first saw each draft's current version. It uses only the
-// leader's AwakeClock, so skew does not matter.
+// draftTracker records when the leader first saw each draft's current version, by its AwakeClock.
 type draftTracker map[object.InodeID]draftState
 
 type draftState struct {
@@ -234,8 +234,8 @@ type draftState struct {
 	since   time.Duration
 }
 
-// isActive reports whether g is a draft that was written within lifetime.
-func (d draftTracker) isActive(g namespace.Garbage, lifetime, now time.Duration) bool {
+// isActive reports whether g is a draft whose writer may yet return.
+func (d draftTracker) isActive(g namespace.Garbage, now absence.Timer) bool {
 	if !g.Whole {
 		return false
 	}
@@ -244,9 +244,9 @@ func (d draftTracker) isActive(g namespace.Garbage, lifetime, now time.Duration)
 		return false
 	}
 	if d[g.Inode].version != g.Draft {
-		d[g.Inode] = draftState{g.Draft, now}
+		d[g.Inode] = draftState{g.Draft, now.Awake}
 	}
-	if now-d[g.Inode].since < lifetime {
+	if !now.IsOver(d[g.Inode].since, g.Written) {
 		return true
 	}
 	delete(d, g.Inode)

@@ -4,6 +4,7 @@ package clients
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -39,11 +40,12 @@ type Service struct {
 // Client is a session, which usually belongs to a mount.
 type Client struct {
 	Session object.ClientID
-	// User and Address are known only while a node has the session as a holder of delegations.
+	// Address is known only while a node has the session as a holder of delegations, and User also by its lease.
 	User, Address string
 	Directories   int  // that are delegated to it
 	Active        bool // it has a delegation lease, so a writer would wait for it
 	Lease         namespace.LeaseState
+	Lapsed        bool // it is silent, and ends if its locks are wanted
 	LockedFiles   int
 }
 
@@ -131,7 +133,9 @@ func (svc *Service) collectLocks(ctx context.Context, id object.PartitionID, c *
 		return err
 	}
 	for _, l := range leases {
-		c.update(l.Session, func(client *Client) { client.Lease = l.State })
+		c.update(l.Session, func(client *Client) {
+			client.Lease, client.Lapsed, client.User = l.State, l.Lapsed != 0, cmp.Or(client.User, l.User)
+		})
 	}
 	for session, count := range locked {
 		c.update(session, func(client *Client) { client.LockedFiles += count })

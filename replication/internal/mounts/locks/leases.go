@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/absence"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -22,7 +23,7 @@ const (
 	// leaseCallTimeout bounds one call to the control leader.
 	leaseCallTimeout = 5 * time.Second
 	// maxRegistered and registeredTTL bound the cache of registered sessions. The TTL must stay
-	// below the 24 hours for which partitions keep an ended session's fence, because the fence is
+	// below the time for which partitions keep an ended session's fence, because the fence is
 	// what makes a stale cache entry harmless.
 	maxRegistered = 1 << 14
 	registeredTTL = time.Hour
@@ -34,18 +35,22 @@ const (
 	maxExpiryBackoff = 30 * time.Second
 )
 
-// OpenLease registers a session so that it may take locks, and returns the lease period, which
-// counts from before the call. Unless it is renewed in time, the session ends: its mutations fail
+// OpenLease registers a user's session so that it may take locks, and returns the lease period, which
+// counts from before the call. Unless it is renewed in time, the session may end: its mutations then fail
 // with KindSessionEnded and its locks are dropped. OpenLease is idempotent.
-func (mgr *Manager) OpenLease(ctx context.Context, s object.ClientID) (time.Duration, error) {
+func (mgr *Manager) OpenLease(ctx context.Context, s object.ClientID, user string) (time.Duration, error) {
 	if s.IsZero() {
 		return 0, object.Errorf(object.KindInvalid, "the session ID is empty")
 	}
-	return mgr.requestLease(ctx, leaseRequest{Session: s, Begin: true})
+	req := leaseRequest{Session: s, Begin: true}
+	if absence.IsAllowed(mgr.Cluster) {
+		req.User = user
+	}
+	return mgr.requestLease(ctx, req)
 }
 
 // RenewLease restarts a session's lease from the time of the call. It fails with KindSessionEnded
-// if it is too late, and with KindPrecondition if the session was never registered.
+// if the session has ended, and with KindPrecondition if the session was never registered.
 func (mgr *Manager) RenewLease(ctx context.Context, s object.ClientID) (time.Duration, error) {
 	return mgr.requestLease(ctx, leaseRequest{Session: s})
 }
@@ -97,6 +102,7 @@ func (mgr *Manager) FenceSession(ctx context.Context, s object.ClientID, through
 type leaseRequest struct {
 	Session object.ClientID `cbor:"1,keyasint"`
 	Begin   bool            `cbor:"2,keyasint,omitempty"`
+	User    string          `cbor:"3,keyasint,omitempty"` // with Begin; since formats.Rules25
 }
 
 type leaseResponse struct {
@@ -108,41 +114,49 @@ type leaseResponse struct {
 func (mgr *Manager) requestLease(ctx context.Context, req leaseRequest) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, mgr.Coord.Timeout())
 	defer cancel()
+	a, err := retryAtLeader(ctx, mgr, member.MethodLease, req, mgr.renewAsLeader)
+	if err != nil {
+		return 0, err
+	}
+	mgr.registered.Add(req.Session, mgr.Cluster.Uptime())
+	return time.Duration(a.Lease), nil
+}
+
+// retryAtLeader repeats callLeader after transient errors, until ctx ends.
+func retryAtLeader[Req, Resp any](
+	ctx context.Context, mgr *Manager, method uint16, req Req, local func(context.Context, Req) (Resp, error),
+) (Resp, error) {
 	for round := 0; ; round++ {
-		a, err := mgr.requestLeaseOnce(ctx, req)
-		if err == nil {
-			mgr.registered.Add(req.Session, mgr.Cluster.Uptime())
-			return time.Duration(a.Lease), nil
-		}
-		if !types.IsTransient(err) {
-			return 0, err
-		}
-		if background.Backoff(ctx, round) != nil {
-			return 0, err
+		resp, err := callLeader(ctx, mgr, method, req, local)
+		if err == nil || !types.IsTransient(err) || background.Backoff(ctx, round) != nil {
+			return resp, err
 		}
 	}
 }
 
-func (mgr *Manager) requestLeaseOnce(ctx context.Context, req leaseRequest) (a leaseResponse, err error) {
+// callLeader calls a method at the control leader, or local if this node is the leader.
+func callLeader[Req, Resp any](
+	ctx context.Context, mgr *Manager, method uint16, req Req, local func(context.Context, Req) (Resp, error),
+) (resp Resp, err error) {
 	leader, ok := mgr.Coord.Access.Leader(object.Control)
 	if !ok {
 		if err := mgr.Coord.Access.FindLeader(ctx, object.Control); err != nil {
-			return a, err
+			return resp, err
 		}
 		if leader, ok = mgr.Coord.Access.Leader(object.Control); !ok {
-			return a, txn.ErrNoLeader(object.Control)
+			return resp, txn.ErrNoLeader(object.Control)
 		}
 	}
 	if leader == mgr.Cluster.NodeID {
-		return mgr.renewAsLeader(ctx, req)
+		return local(ctx, req)
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
 	defer cancel()
-	a, err = member.Call[leaseResponse](ctx, mgr.Cluster, leader, member.MethodLease, &req)
+	resp, err = member.Call[Resp](ctx, mgr.Cluster, leader, method, &req)
 	if err != nil && types.IsTransient(err) {
 		_ = mgr.Coord.Access.FindLeader(ctx, object.Control) // for the next attempt
 	}
-	return a, err
+	return resp, err
 }
 
 // serveLease serves MethodLease at the control leader.
@@ -169,13 +183,13 @@ func (mgr *Manager) renewAsLeader(ctx context.Context, req leaseRequest) (a leas
 		return a, txn.ErrNoLeader(object.Control)
 	}
 	term := r.Group.Stats().ReadyTerm
-	if err := mgr.leases.renew(term, req.Session, mgr.Cluster.Awake.Now()); err != nil {
+	if err := mgr.renewals.renew(term, req.Session, mgr.Cluster.Awake.Now()); err != nil {
 		return a, err
 	}
 	if req.Begin {
 		r, err := mgr.Coord.Propose(ctx, object.Control,
 			&namespace.Command{SetLease: &namespace.SetLease{Sessions: []object.ClientID{req.Session},
-				State: namespace.LeaseActive}})
+				State: namespace.LeaseActive, User: req.User}})
 		if err != nil {
 			return a, err
 		}
@@ -234,5 +248,5 @@ func checkLease(v *namespace.View, s object.ClientID) error {
 
 func errSessionEnded(s object.ClientID) error {
 	return object.Errorf(object.KindSessionEnded,
-		"session %s was ended because it was closed or not renewed in time: its locks are lost; start a new session", s)
+		"session %s was ended because it was closed, evicted, or silent for too long or while its locks were wanted: its locks are lost; start a new session", s)
 }

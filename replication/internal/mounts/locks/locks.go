@@ -2,18 +2,21 @@
 //
 // A lock is granted where its entry is applied, in the partition of the inode. This package
 // proposes that entry, queues waiters at the partition's leader, detects deadlocks, and ends the
-// sessions whose lease has expired. DESIGN.md describes the protocol.
+// silent sessions whose locks are wanted. DESIGN.md describes the protocol.
 package locks
 
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/absence"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -45,9 +48,12 @@ type Manager struct {
 	Deps
 	// registered caches when this node last saw each session's lease active, by Cluster.Uptime.
 	registered cache.LRU[object.ClientID, time.Duration]
-	leases     leases
-	queues     *queueTable
-	counts     lockCounts
+	// uncontested has the Cluster.Uptime before which contesting a session is pointless.
+	uncontested cache.LRU[object.ClientID, time.Duration]
+	renewals    renewals
+	roundDue    wait.Signal // a session is to be ended
+	queues      *queueTable
+	counts      lockCounts
 	// RemoteWaits is a semaphore for waits at other nodes. Waiters beyond it are batched.
 	RemoteWaits chan struct{}
 	batches     *batcher
@@ -58,6 +64,8 @@ type Manager struct {
 func New(d Deps) *Manager {
 	mgr := &Manager{Deps: d, RemoteWaits: make(chan struct{}, maxRemoteWaits), recalls: newRecalls(d.Log)}
 	mgr.registered = cache.NewLRU[object.ClientID, time.Duration](maxRegistered)
+	mgr.uncontested, mgr.roundDue = cache.NewLRU[object.ClientID, time.Duration](maxRegistered), wait.NewSignal()
+	mgr.renewals.period, mgr.renewals.bound = d.LeasePeriod, absence.Bound{PerUser: maxLapsedPerUser, Total: maxLapsed}
 	mgr.queues, mgr.batches = newQueueTable(mgr), newBatcher(mgr)
 	return mgr
 }
@@ -65,6 +73,7 @@ func New(d Deps) *Manager {
 // HandleCalls registers the handlers for calls from other nodes.
 func (mgr *Manager) HandleCalls() {
 	mgr.Cluster.Net.HandleCall(member.MethodLease, mgr.serveLease)
+	mgr.Cluster.Net.HandleCall(member.MethodContest, mgr.serveContest)
 	mgr.Cluster.Net.HandleCall(member.MethodLockWait, mgr.ServeLockWait)
 	mgr.Cluster.Net.HandleCall(member.MethodLockQueues, mgr.serveLockQueues)
 	mgr.Cluster.Net.HandleCall(member.MethodLockBatch, mgr.serveBatch)
@@ -117,6 +126,9 @@ func (mgr *Manager) takeLock(ctx context.Context, req *lockRequest, wait time.Du
 		return mgr.awaitLock(ctx, req, wait)
 	}
 	list, err := mgr.locksOf(ctx, req.Inode)
+	if err == nil {
+		list, err = mgr.displaceLapsed(ctx, req.Inode, list, &req.Lock)
+	}
 	// Two owners that cache must not wait for each other's recall. On a conflict, such an owner
 	// returns its cache and asks again.
 	if err == nil && markerOf(list, &req.Lock) == nil {
@@ -183,6 +195,9 @@ func (mgr *Manager) TestLock(ctx context.Context, ino object.InodeID, l object.L
 	if err := mgr.Coord.InView(ctx, ino.Partition(), read); err != nil {
 		return nil, err
 	}
+	if list, err = mgr.displaceLapsed(ctx, ino, list, &l); err != nil {
+		return nil, err
+	}
 	if ends := mgr.startRecalls(ino, list, &l); len(ends) > 0 {
 		if err = awaitAll(ctx, ends); err == nil {
 			err = mgr.Coord.InView(ctx, ino.Partition(), read)
@@ -209,7 +224,7 @@ func answerOf(r *namespace.Result) Answer {
 
 // Status reports a node's file locks. The counters run from the node's start.
 type Status struct {
-	Sessions  int   // sessions with an active lease, according to the local replica
+	Sessions  int   // sessions whose lease is being renewed, according to the local replica
 	Waiting   int   // waiters in the partitions that this node leads
 	Granted   int64 // locks granted through this node
 	Deadlocks int64 // waits that it canceled to break a deadlock
@@ -225,7 +240,7 @@ func (mgr *Manager) Status() Status {
 	s := Status{Waiting: mgr.queues.length(), Granted: c.granted.Load(), Deadlocks: c.deadlocks.Load(), Expired: c.expired.Load()}
 	if r := mgr.Coord.Partitions()[object.Control].Local(); r != nil {
 		if by, err := leasesOf(r); err == nil { // fails during a snapshot restore
-			s.Sessions = len(by[namespace.LeaseActive])
+			s.Sessions = len(slices.DeleteFunc(by[namespace.LeaseActive], func(l namespace.Lease) bool { return l.Lapsed != 0 }))
 		}
 	}
 	return s

@@ -3,12 +3,8 @@ package locks
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
-
-	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // findCycle finds exactly the cycles that exist, and only edges seen in both collections count.
@@ -75,49 +71,4 @@ func TestEveryCycleIsFoundAndHasAVictim(t *testing.T) {
 			t.Fatal("a restarted wait counted as continuous")
 		}
 	})
-}
-
-// A renewal counts only in its term, and an expired session cannot be renewed.
-func TestLeasesExpireWithinOneTerm(t *testing.T) {
-	t.Parallel()
-	var l leases
-	a, b := object.UploadID{1}, object.UploadID{2}
-	const lease, now = time.Hour, 3 * time.Hour
-	old := func(s object.UploadID) { l.lastSeen[s] = now - 2*lease }
-	if err := l.renew(1, a, now); err != nil {
-		t.Fatal(err)
-	}
-	old(a)
-	if got := l.expire(1, []object.UploadID{a, b}, lease, now); !slices.Equal(got, []object.UploadID{a}) {
-		t.Fatalf("ended: %v", got)
-	}
-	assert.Kind(t, l.renew(1, a, now), object.KindSessionEnded)
-	if err := l.renew(1, b, now); err != nil {
-		t.Fatal(err)
-	}
-	old(b)
-	if got := l.expire(2, []object.UploadID{a, b}, lease, now); len(got) != 0 {
-		t.Fatalf("a new leader expired %v", got)
-	}
-	if err := l.renew(2, a, now); err != nil {
-		t.Fatal("a new term inherited an expiry:", err)
-	}
-	old(b)
-	if got := l.expire(2, []object.UploadID{a, b}, lease, now); !slices.Equal(got, []object.UploadID{b}) {
-		t.Fatalf("ended: %v", got)
-	}
-	// A caller with an outdated term, or none, changes nothing.
-	for _, term := range []uint64{0, 1} {
-		assert.Kind(t, l.renew(term, a, now), object.KindUnavailable)
-		if got := l.expire(term, []object.UploadID{a, b}, lease, now); len(got) != 0 {
-			t.Fatalf("ended in term %d: %v", term, got)
-		}
-	}
-	assert.Kind(t, l.renew(2, b, now), object.KindSessionEnded)
-	old(a)
-	old(b)
-	l.expire(2, nil, lease, now)
-	if len(l.lastSeen)+len(l.ended) != 0 {
-		t.Fatalf("sessions were never forgotten: %v, %v", l.lastSeen, l.ended)
-	}
 }

@@ -287,6 +287,21 @@ func (qt *queueTable) waiting() map[object.InodeID][]*waiter {
 	return out
 }
 
+// wanted returns the locks that the polled waiters ask for, by inode.
+func (qt *queueTable) wanted() map[object.InodeID][]object.Lock {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	out := map[object.InodeID][]object.Lock{}
+	for ino, q := range qt.byInode {
+		for _, w := range q.waiters {
+			if !w.decided && w.polls > 0 {
+				out[ino] = append(out[ino], w.req.Lock)
+			}
+		}
+	}
+	return out
+}
+
 // cancel fails a wait with the given kind, unless the lock was already granted.
 func (qt *queueTable) cancel(ctx context.Context, w *waiter, kind object.Kind) {
 	t := w.req.Token

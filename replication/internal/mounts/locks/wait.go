@@ -39,6 +39,7 @@ func (mgr *Manager) awaitLock(ctx context.Context, req *lockRequest, wait time.D
 		if !r.Waits {
 			return answerOf(r), r.Err()
 		}
+		mgr.contest(ctx, holdersAgainst([]object.Lock{*r.Conflict}, &req.Lock)) // the wait may be too short for ContestForWaiters
 		left := time.Until(end)
 		if left <= 0 {
 			return answerOf(r), nil
