@@ -9,6 +9,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -340,7 +341,7 @@ func reportOpenFiles(t *testing.T, mount string) {
 	check(t, errors.Join(os.Remove(f.Name()), f.Close()))
 }
 
-// A file lives while any mount has it open, and no longer than that mount's lease.
+// A file lives while any mount has it open, even one that is silent, until that is evicted.
 func TestOpenFileOfAnotherMount(t *testing.T) {
 	need.Long(t)
 	need.FUSE(t)
@@ -354,6 +355,20 @@ func TestOpenFileOfAnotherMount(t *testing.T) {
 	check(t, unix.Fstat(int(lapsed.Fd()), &st))
 	reportOpenFiles(t, holder.Dir)
 	check(t, errors.Join(os.Remove(other.Dir+"/held"), os.Remove(other.Dir+"/lapsed"), other.Kill()))
+	var dead object.ClientID
+	check(t, harness.Poll(t.Context(), 5*time.Minute, func() error {
+		list, err := c.ClusterClients(t.Context())
+		i := slices.IndexFunc(list.Clients, func(c api.ClusterClient) bool { return c.KeptFiles > 0 })
+		if i < 0 {
+			return fmt.Errorf("no client has kept files: %v", err)
+		}
+		dead, err = object.ParseClientID(list.Clients[i].ID)
+		return err
+	}))
+	_, err := c.GetAttr(t.Context(), object.InodeID(st.Ino))
+	check(t, err)
+	_, err = c.EvictClient(t.Context(), dead)
+	check(t, err)
 	check(t, harness.Poll(t.Context(), 5*time.Minute, func() error {
 		if _, err := c.GetAttr(t.Context(), object.InodeID(st.Ino)); !object.IsKind(err, object.KindStale) {
 			return fmt.Errorf("the dead mount's file is not gone: %v", err)

@@ -49,6 +49,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "multipart", write: writeOpenUpload, verify: verifyOpenUpload},
 		{name: "draft", write: writeDraft, verify: verifyDraft},
 		{name: "file-lock", write: writeFileLock, verify: verifyFileLock},
+		{name: "silent-client", write: writeSilentClient, verify: verifySilentClient},
 		{name: "idempotency", write: writeStoredResult, verify: verifyStoredResult},
 		{name: "users", write: writeUser, verify: verifyUser},
 		{name: "quota", write: writeQuota, verify: verifyQuota},

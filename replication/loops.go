@@ -25,6 +25,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.locks.ExpireLeases)
 	n.background.Go(n.locks.ContestForWaiters)
 	n.background.Go(n.locks.DetectDeadlocks)
+	n.background.Go(n.openFiles.Run)
 	n.background.Go(func() { n.pins.Run(n.background.Context()) })
 	n.jobs.Start(n.background.Context(), n.jobTable()...)
 	n.adopting.Lock()

@@ -55,7 +55,7 @@ func (n *Node) CloseLease(ctx context.Context, s object.ClientID) error {
 	return n.locks.CloseLease(ctx, s)
 }
 
-// Hold takes or renews, for one lease period, a session's references to open files.
+// Hold takes or renews a session's references to open files. They outlast its silence by a day.
 func (n *Node) Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
 	err := n.openFiles.Acquire(ctx, session, inos)
 	if object.IsKind(err, object.KindStale) && n.onlyShown(ctx, inos) {

@@ -28,6 +28,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/rewrite"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/absence"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/clients"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/delegations"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/events"
@@ -203,7 +204,7 @@ func (n *Node) wireServices() {
 	n.users = users.New(users.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 	})
-	n.openFiles = &openfiles.Service{Cluster: n.cluster, Coord: n.coord}
+	n.openFiles = openfiles.New(openfiles.Deps{Background: n.background, Cluster: n.cluster, Coord: n.coord, LeasePeriod: n.cfg.LeasePeriod})
 	n.locks = locks.New(locks.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
 		LeasePeriod: n.cfg.LeasePeriod,
@@ -341,7 +342,7 @@ func (n *Node) wireTree() {
 		AnyNodeFull: func() bool { return n.disks.AtReserve.Load() || n.peers.AnyPeerFull() },
 	})
 	n.clients = &clients.Service{
-		Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,
+		OpenFiles: n.openFiles, Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,
 	}
 	n.outbox = webhooks.New(webhooks.Deps{
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
@@ -379,7 +380,8 @@ func (n *Node) handleCalls() {
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.
 func (n *Node) openPins() (err error) {
 	o := pins.Options{Node: n.cfg.NodeID, Period: n.cfg.LeasePeriod, Partitions: 1,
-		Clock: n.cfg.Env.BootClock, Awake: n.cluster.Awake.Now, Logger: n.log}
+		Clock: n.cfg.Env.BootClock, Awake: n.cluster.Awake.Now, Logger: n.log,
+		KeepsLapsed: func() bool { return absence.IsAllowed(n.cluster) }}
 	if !n.cluster.Standalone {
 		o.Call = n.callPins
 		o.Leader = func(id object.PartitionID) (string, bool) { return n.coord.Access.Leader(id) }

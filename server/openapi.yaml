@@ -3845,6 +3845,7 @@ components:
               active: {type: boolean, description: it may be using its delegations}
               lease: {type: string, enum: [none, active, lapsed, ending], description: "lapsed: the client is silent, and its session ends if its locks are wanted"}
               locked_files: {type: integer}
+              kept_files: {type: integer, description: "files that it had open when it fell silent, which outlast their removal for a day"}
         problems: {type: array, items: {type: string}, description: nodes and partitions that did not respond}
     Eviction:
       type: object
@@ -3853,6 +3854,7 @@ components:
       properties:
         delegations: {type: boolean}
         lease: {type: boolean}
+        kept_files: {type: boolean}
         problems: {type: array, items: {type: string}, description: nodes that did not respond}
     CheckStatus:
       type: object

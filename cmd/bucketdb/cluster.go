@@ -460,9 +460,10 @@ func (a *app) clientsCommand() *cobra.Command {
 		Short: "List the mounts that hold delegations or file locks",
 		Long: `List the mounts that hold delegations or a client lease, which file locks need. An idle mount
 keeps its delegated directories but delays no writer. A mount whose client lease has lapsed is
-silent: it keeps its locks for a day, unless another client wants one. The address is known only
-for mounts that have asked for delegations. Nodes and partitions that did not respond are listed
-below the table. The command needs the owner role.`,
+silent: it keeps its locks for a day, unless another client wants one. Kept files are those that a
+mount had open when it fell silent: if they are removed, their data stays for a day. The address is
+known only for mounts that have asked for delegations. Nodes and partitions that did not respond
+are listed below the table. The command needs the owner role.`,
 	}, (*api.Client).ClusterClients, a.printClients)
 	c.AddCommand(a.evictCommand())
 	return c
@@ -470,14 +471,14 @@ below the table. The command needs the owner role.`,
 
 func (a *app) printClients(list api.ClusterClients) error {
 	w := columns(a.io.out)
-	fmt.Fprintln(w, "ID\tUSER\tADDRESS\tDELEGATIONS\tCLIENT LEASE\tLOCKED FILES")
+	fmt.Fprintln(w, "ID\tUSER\tADDRESS\tDELEGATIONS\tCLIENT LEASE\tLOCKED FILES\tKEPT FILES")
 	for _, c := range list.Clients {
 		delegations := fmt.Sprint(c.Directories)
 		if c.Directories > 0 && !c.Active {
 			delegations += " (idle)"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\n", cli.Quote(c.ID), orDash(cli.Quote(c.User)), orDash(cli.Quote(c.Address)),
-			delegations, cli.Quote(c.Lease), c.LockedFiles)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%d\n", cli.Quote(c.ID), orDash(cli.Quote(c.User)), orDash(cli.Quote(c.Address)),
+			delegations, cli.Quote(c.Lease), c.LockedFiles, c.KeptFiles)
 	}
 	printProblems(w, list.Problems)
 	return w.Flush()
@@ -489,8 +490,8 @@ func (a *app) evictCommand() *cobra.Command {
 		Short: "End a mount's delegations and file locks",
 		Long: `End the delegations and the client lease of a mount that 'bucketdb cluster clients' lists. Its
 locks pass to their waiters, and a mount that loses locks discards the changes that it has not
-sent. A mount that is alive keeps working, and may get new delegations and locks; to shut it
-out, remove its access key.
+sent. The space of its kept files is freed if they have been removed. A mount that is alive keeps
+working, and may get new delegations and locks; to shut it out, remove its access key.
 
 The exit code is 1 if there is no such client, or if a node did not respond.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
@@ -513,6 +514,9 @@ func evictionText(id object.ClientID, e api.Eviction) (string, error) {
 	}
 	if e.Lease {
 		ended = append(ended, "client lease")
+	}
+	if e.KeptFiles {
+		ended = append(ended, "references to open files")
 	}
 	what := strings.Join(ended, " and ")
 	switch problems := strings.Join(e.Problems, "; "); {

@@ -49,7 +49,7 @@ func TestClientsCommands(t *testing.T) {
 		{"evcit " + id, 2, "evcit"},
 		{"evict", 2, "--help"},
 		{"evict 12", 2, "32 hexadecimal digits"},
-		{"evict " + strings.Repeat("1", 32), 1, "has no delegations and no client lease"},
+		{"evict " + strings.Repeat("1", 32), 1, "has no delegations, client lease or kept files"},
 		{"evict " + id, 0, "Ended the client lease of client " + id},
 	} {
 		code, out, errs := clients(tc.args)

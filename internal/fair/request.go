@@ -20,9 +20,9 @@ const (
 type Request struct {
 	context.Context
 
-	user      atomic.Pointer[string]
-	scheduler atomic.Pointer[Scheduler]
-	first     atomic.Pointer[Turn]
+	user, owner atomic.Pointer[string]
+	scheduler   atomic.Pointer[Scheduler]
+	first       atomic.Pointer[Turn]
 }
 
 type requestKey struct{}
@@ -60,10 +60,18 @@ func (r *Request) Schedule(s *Scheduler, cost Cost, timeout time.Duration) bool 
 	return t != nil
 }
 
-// Owner is User without the lane, for what a user keeps beyond a request.
+// SetOwner names the user who has authenticated the request. Unlike that of SetUser, it is never a lane or a
+// stand-in for anonymous clients.
+func (r *Request) SetOwner(name string) { r.owner.Store(&name) }
+
+// Owner returns the name of SetOwner, or "". It is for what a user keeps beyond a request.
 func Owner(ctx context.Context) string {
-	user, _, _ := strings.Cut(User(ctx), laneSeparator)
-	return user
+	if r := requestOf(ctx); r != nil {
+		if name := r.owner.Load(); name != nil {
+			return *name
+		}
+	}
+	return ""
 }
 
 // User returns the user for whom ctx works.

@@ -155,6 +155,7 @@ const (
 	ClaimInGrace        Probe = "an entry waited for a claim in its grace"
 	LeaseLapsed         Probe = "a session outlived its client lease"
 	LeaseExpired        Probe = "a client lease expired"
+	ReferenceParked     Probe = "a reference to an open file was parked"
 	SessionUnsure       Probe = "a mount was unsure of its session"
 	SessionConfirmed    Probe = "an unsure session was confirmed"
 	LocksLost           Probe = "a mount lost its locks with its session"
@@ -194,7 +195,7 @@ var Probes = []Probe{
 	TokenReplayed, RetryFenced, EntryRepeated, TransactionYielded, TransactionResolved,
 	TransactionSwept, PathEpochRetry, Redirected, ShareRefilled, StepCompleted, WriterFrozen,
 	ThawedByTimeout, WideSnapshot, RenameAbandoned, ListingRepeated, RecallTimedOut, ClaimInGrace,
-	LeaseLapsed, LeaseExpired, SessionUnsure, SessionConfirmed, LocksLost, QueuedCallRefused, BatchTailKept,
+	LeaseLapsed, LeaseExpired, ReferenceParked, SessionUnsure, SessionConfirmed, LocksLost, QueuedCallRefused, BatchTailKept,
 	DraftPublished, Spilled, FlushRetried, EventGap, ImageInstalled, Resigned, ChunkQuarantined,
 	DiskFailed, PackCompacted, ChunkChangedDisk, ChunkRepaired, DegradedRead, OrphanRemoved, StagedDropped,
 	IdleSessionEnded, ExtentsConsolidated, QuotaRefused, GrantsRecalled, SharesRecalled,

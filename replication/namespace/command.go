@@ -91,6 +91,7 @@ type Command struct {
 	DropLocks   *DropLocks   `cbor:"63,keyasint,omitempty"`
 	SetLease    *SetLease    `cbor:"64,keyasint,omitempty"`
 	EndSessions *EndSessions `cbor:"65,keyasint,omitempty"`
+	Park        *Park        `cbor:"66,keyasint,omitempty"`
 
 	Told   *Told   `cbor:"70,keyasint,omitempty"`
 	Watch  *Watch  `cbor:"71,keyasint,omitempty"`

@@ -241,14 +241,14 @@ func (s *state) reclaim(c *Reclaim) *Result {
 }
 
 // kept reports whether a piece of garbage is an inode that was kept after its
-// proposer looked.
+// proposer looked, or that has a parked reference.
 func (s *state) kept(item Garbage, seen uint64) bool {
 	var g garbageRec
 	if seen == 0 || !s.load(garbageKey(item.At, item.Ord), &g) || g.What != garbageInode {
 		return false
 	}
 	r := s.inode(g.Inode)
-	return r != nil && r.Kept > seen
+	return r != nil && (r.Kept > seen || r.I.Nlink == 0 && s.has(parkedKey(g.Inode)))
 }
 
 func (s *state) keep(c *Keep) *Result {

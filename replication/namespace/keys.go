@@ -41,6 +41,7 @@ const (
 	keySettings = 'V' // data partitions only: → settings epoch(8)
 	keyCounts   = 'I' // → index(8) of the last entry that changed a deficit
 	keyNameless = 'H' // bucket(8) inode(8) → NamelessFile
+	keyParked   = 'a' // inode(8) → parkedRec
 	keyRemoval  = 'F' // slot(2) → removalRec
 
 	keyOutbox    = 'b' // bucket's root directory(8) → outboxRec

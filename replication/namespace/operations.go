@@ -70,6 +70,7 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 	op(func(c *Command) *RefuseUpload { return c.Refuse }, (*state).refuseUpload, untouched, repeatable|administrative),
 	op(func(c *Command) *Reclaim { return c.Reclaim }, (*state).reclaim, untouched, repeatable),
 	op(func(c *Command) *Keep { return c.Keep }, (*state).keep, untouched, ordinary),
+	op(func(c *Command) *Park { return c.Park }, (*state).park, untouched, ordinary),
 	op(func(c *Command) *Released { return c.Released }, (*state).released, untouched, repeatable),
 
 	// How content is stored

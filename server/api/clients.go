@@ -20,6 +20,9 @@ type ClusterClient struct {
 	// its session ends if its locks are wanted.
 	Lease       string `json:"lease"`
 	LockedFiles int    `json:"locked_files"`
+	// KeptFiles counts the files that it had open when it fell silent, and has not closed. They outlast their removal
+	// for a day.
+	KeptFiles int `json:"kept_files,omitempty"`
 }
 
 // ClusterClients is the response to GET /cluster/clients.
@@ -33,6 +36,7 @@ type ClusterClients struct {
 type Eviction struct {
 	Delegations bool `json:"delegations"`
 	Lease       bool `json:"lease"`
+	KeptFiles   bool `json:"kept_files,omitempty"`
 	// Problems names each node that may still have delegations of the client.
 	Problems []string `json:"problems,omitempty"`
 }
@@ -43,8 +47,8 @@ func (c *Client) ClusterClients(ctx context.Context) (list ClusterClients, err e
 	return list, c.doJSON(ctx, k, &list)
 }
 
-// EvictClient ends a client's delegations and its client lease, and so its locks. It returns
-// KindNotFound if the client has neither.
+// EvictClient ends a client's delegations and its client lease, and so its locks, and gives up its
+// kept files. It returns KindNotFound if the client has none of them.
 func (c *Client) EvictClient(ctx context.Context, id object.ClientID) (e Eviction, err error) {
 	k := &call{op: "evict client", method: "DELETE", path: "/cluster/clients/" + id.String(), slow: true}
 	return e, c.doJSON(ctx, k, &e)

@@ -125,16 +125,22 @@ func (c *Client) RemoveXattr(ctx context.Context, ino object.InodeID, name strin
 // Hold takes open-file references, which keep files alive after they are unlinked. Without inodes,
 // it renews the session's references.
 func (c *Client) Hold(ctx context.Context, inos []object.InodeID) error {
-	return c.holdOrRelease(ctx, "hold", inos)
+	return c.holdOrRelease(ctx, "hold", c.Session(), inos)
 }
 
 // Release drops open-file references.
 func (c *Client) Release(ctx context.Context, inos []object.InodeID) error {
-	return c.holdOrRelease(ctx, "release", inos)
+	return c.ReleaseOf(ctx, c.Session(), inos)
 }
 
-func (c *Client) holdOrRelease(ctx context.Context, op string, inos []object.InodeID) error {
-	in := HoldRequest{Session: c.session.Load().id, Inodes: make([]ID, len(inos)), Tickets: map[ID]Ticket{}}
+// ReleaseOf is Release for the references that this client has taken under an earlier session. The cluster
+// would keep those for a day.
+func (c *Client) ReleaseOf(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
+	return c.holdOrRelease(ctx, "release", session, inos)
+}
+
+func (c *Client) holdOrRelease(ctx context.Context, op string, session object.ClientID, inos []object.InodeID) error {
+	in := HoldRequest{Session: session.String(), Inodes: make([]ID, len(inos)), Tickets: map[ID]Ticket{}}
 	for i, ino := range inos {
 		if in.Inodes[i] = ID(ino); op == "hold" && ticketOf(ctx, ino) != 0 {
 			in.Tickets[ID(ino)] = ticketOf(ctx, ino)

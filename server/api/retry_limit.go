@@ -15,8 +15,9 @@ import (
 // do not: they are cumulative, and only their token makes a retry safe.
 
 // RetryLimit is for how long a client retries an append or an exchange that may have been applied,
-// whatever its options say. The cluster forgets a token after twice that time.
-const RetryLimit = 12 * time.Hour
+// whatever its options say. The cluster forgets a token after twice that time; a node of 0.5.0
+// after 25 hours.
+const RetryLimit = 24 * time.Hour
 
 // ErrRetryLimit is in the error of a call that has reached RetryLimit. Its kind is KindUnavailable.
 var ErrRetryLimit = errors.New("the cluster was away for too long to say whether it has applied the change")

@@ -184,7 +184,7 @@ func New(t Target, o Options) *Client {
 	c.Events = events.New(events.Options{Context: ctx, Backend: b, Bucket: t.BucketRoot, Root: t.Root.ID,
 		GetAttr: c.Pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
-	c.references = session.NewReferences(referenceBackend{b, c.Pipeline, t.User, c.openFile}, o.Log)
+	c.references = session.NewReferences(referenceBackend{releaser{b}, c.Pipeline, t.User, c.openFile}, o.Log)
 	buffers := (o.MemoryBytes - c.Arena.LimitHeadroom(o.MemoryBytes/8)) / 2 // for writes, and again for reads
 	c.Files = content.NewTable(c.Inodes, c.references, c.Arena, c.Calls, buffers)
 	c.Files.Reverted.OnAdd = c.reportReverted

@@ -83,10 +83,11 @@ func (c *Client) dropPages(ino object.InodeID, done func()) {
 // other files (a .lock file, a journal), and a change sent under the next session could overwrite
 // the next owner's work.
 func (c *Client) revoke(lost bool) (then func()) {
+	former := c.Backend.Session()
 	if !lost {
 		c.locks.RevokeAll()
 		return func() {
-			c.references.Resend()
+			c.references.MoveFrom(former)
 			c.opts.Log.Info("the mount's session expired; it held no locks, so nothing is lost")
 		}
 	}
@@ -99,7 +100,7 @@ func (c *Client) revoke(lost bool) (then func()) {
 	changed, writable := c.Files.DiscardAll(session.ErrLocksLost, queued)
 	c.Ops.SetGate(c.session.Gate())
 	return func() {
-		c.references.Resend()
+		c.references.MoveFrom(former)
 		for _, ino := range slices.Concat(locked, changed) {
 			c.Events.DistrustPages(ino)
 		}

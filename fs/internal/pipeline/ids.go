@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// idLife is how long reserved inode IDs are used. The cluster keeps them for a day, and for an hour
+// idLife is how long reserved inode IDs are used. The cluster keeps them for two days, and for an hour
 // however wrong its clocks are.
 const idLife = 30 * time.Minute
 

@@ -33,24 +33,47 @@ type References struct {
 	mu   sync.Mutex // guards the fields below
 	open map[object.InodeID]bool
 	// references that were requested; false if the file no longer exists
-	held    map[object.InodeID]bool
+	held map[object.InodeID]bool
+	// left has the references that are no longer in held, and that the cluster may still have. It keeps a silent
+	// client's for a day, so their release is repeated until it succeeds.
+	left    map[object.ClientID]map[object.InodeID]bool
 	removed chan struct{} // closed by the next Remove; nil if nobody waits
 }
 
 // ReferenceBackend is the part of the cluster that References uses.
 type ReferenceBackend interface {
 	Hold(ctx context.Context, inos []object.InodeID) error
-	Release(ctx context.Context, inos []object.InodeID) error
+	ReleaseOf(ctx context.Context, session object.ClientID, inos []object.InodeID) error
+	Session() object.ClientID
 	Endpoint() string
 }
 
 // NewReferences returns an empty set of references.
 func NewReferences(b ReferenceBackend, log *slog.Logger) *References {
-	return &References{backend: b, log: log, requesting: make(chan struct{}, 1), open: map[object.InodeID]bool{}, held: map[object.InodeID]bool{}}
+	return &References{backend: b, log: log, requesting: make(chan struct{}, 1), open: map[object.InodeID]bool{}, held: map[object.InodeID]bool{},
+		left: map[object.ClientID]map[object.InodeID]bool{}}
 }
 
-// Resend makes the next round send every reference again, for a new session.
+// Resend makes the next round send every reference again.
 func (r *References) Resend() { r.resend.Store(true) }
+
+// MoveFrom is Resend for a new session. The references of the former one are released after that.
+func (r *References) MoveFrom(former object.ClientID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Resend()
+	for ino := range r.held {
+		r.leave(former, ino)
+	}
+}
+
+// leave adds a reference to left. The caller holds mu.
+func (r *References) leave(session object.ClientID, ino object.InodeID) {
+	if r.left[session] == nil {
+		r.left[session] = map[object.InodeID]bool{}
+	}
+	r.left[session][ino] = true
+}
 
 // Add records that a file is open.
 func (r *References) Add(ino object.InodeID) {
@@ -172,8 +195,7 @@ func (r *References) request(ctx context.Context, inos []object.InodeID) error {
 // would expire meanwhile.
 func ungated(ctx context.Context) context.Context { return sendgate.With(ctx, nil) }
 
-// renew sends all references again. They expire after one client lease, and a restarted or
-// different node has none.
+// renew sends all references again. A restarted or different node has none.
 func (r *References) renew(ctx context.Context) error {
 	r.mu.Lock()
 	var inos []object.InodeID
@@ -228,9 +250,9 @@ func (r *References) step(begin BeginFunc, old map[object.InodeID]bool, renew bo
 		old[ino] = true
 	}
 	r.mu.Lock()
-	renew = renew && len(r.held) > 0
+	renew, owes := renew && len(r.held) > 0, len(r.left) > 0
 	r.mu.Unlock()
-	if len(due) == 0 && len(release) == 0 && !renew {
+	if len(due) == 0 && len(release) == 0 && !renew && !owes {
 		return nil
 	}
 	ctx, done := begin()
@@ -241,22 +263,55 @@ func (r *References) step(begin BeginFunc, old map[object.InodeID]bool, renew bo
 	if renew {
 		err = r.renew(ctx)
 	}
-	return errors.Join(err, r.hold(ctx, due), r.release(ctx))
+	return errors.Join(err, r.hold(ctx, due), r.release(ctx, err == nil))
 }
 
-// release drops the references to closed files. The caller holds requesting, which orders releases
-// with holds.
-func (r *References) release(ctx context.Context) error {
-	_, inos := r.diff()
-	if len(inos) == 0 {
-		return nil
+// release drops the references to closed files. If renewed is set, the current session has all references
+// that the last Resend asked for, so it drops those of earlier sessions too. The caller holds requesting, which
+// orders releases with holds.
+func (r *References) release(ctx context.Context, renewed bool) error {
+	for session, inos := range r.releasable(renewed) {
+		for batch := range slices.Chunk(inos, referenceBatch) {
+			if err := r.backend.ReleaseOf(ungated(ctx), session, batch); err != nil {
+				return err
+			}
+			r.mu.Lock()
+			for _, ino := range batch {
+				delete(r.left[session], ino)
+			}
+			r.mu.Unlock()
+		}
 	}
+	return nil
+}
+
+// releasable moves the references of closed files to left, and returns those in left that can be released.
+func (r *References) releasable(renewed bool) map[object.ClientID][]object.InodeID {
 	r.mu.Lock()
-	for _, ino := range inos {
-		delete(r.held, ino) // a file reopened from now on is registered again afterwards
+	defer r.mu.Unlock()
+	for ino := range r.held {
+		if !r.open[ino] {
+			delete(r.held, ino) // a file reopened from now on is registered again afterwards
+			r.leave(r.backend.Session(), ino)
+		}
 	}
-	r.mu.Unlock()
-	return r.backend.Release(ungated(ctx), inos)
+	due := map[object.ClientID][]object.InodeID{}
+	for session, inos := range r.left {
+		isCurrent := session == r.backend.Session()
+		for ino := range inos {
+			_, isHeld := r.held[ino]
+			switch {
+			case isCurrent && isHeld: // it was taken again
+				delete(inos, ino)
+			case !r.open[ino], isHeld && renewed && !r.resend.Load():
+				due[session] = append(due[session], ino)
+			}
+		}
+		if len(inos) == 0 {
+			delete(r.left, session)
+		}
+	}
+	return due
 }
 
 // ReleaseAll drops every reference at the end of the client.
@@ -272,7 +327,7 @@ func (r *References) ReleaseAll(begin BeginFunc) {
 		return
 	}
 	defer func() { <-r.requesting }()
-	if err := r.release(ctx); err != nil {
-		r.log.Warn("cannot release open files; they will be released when the client lease expires", "error", err)
+	if err := r.release(ctx, true); err != nil {
+		r.log.Warn("cannot release open files; the cluster keeps the removed ones for a day", "error", err)
 	}
 }

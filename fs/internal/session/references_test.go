@@ -51,7 +51,67 @@ func TestRenewalCoversEveryOpenFile(t *testing.T) {
 
 type stub struct {
 	ReferenceBackend
-	hold func([]object.InodeID) error
+	session object.ClientID
+	hold    func([]object.InodeID) error
+	release func(object.ClientID, []object.InodeID) error
 }
 
 func (s *stub) Hold(_ context.Context, inos []object.InodeID) error { return s.hold(inos) }
+
+func (s *stub) Session() object.ClientID { return s.session }
+
+func (s *stub) ReleaseOf(_ context.Context, session object.ClientID, inos []object.InodeID) error {
+	return s.release(session, inos)
+}
+
+// The cluster would keep a reference for a day, so no release may be left out, and none may come too early.
+func TestReferencesOfAFormerSessionAreReleasedOnceTakenAgain(t *testing.T) {
+	const open, closed = object.InodeID(1), object.InodeID(2)
+	former, down := object.ClientID{1}, &object.Error{Kind: object.KindUnavailable}
+	type reference struct {
+		session object.ClientID
+		ino     object.InodeID
+	}
+	cluster := map[reference]bool{}
+	var holdErr, releaseErr error
+	b := &stub{session: former}
+	b.hold = func(inos []object.InodeID) error {
+		for _, ino := range inos {
+			cluster[reference{b.session, ino}] = holdErr == nil
+		}
+		return holdErr
+	}
+	b.release = func(session object.ClientID, inos []object.InodeID) error {
+		for _, ino := range inos {
+			if releaseErr == nil {
+				delete(cluster, reference{session, ino})
+			}
+		}
+		return releaseErr
+	}
+	r := NewReferences(b, slog.New(slog.DiscardHandler))
+	round := func() { // as in Run
+		resend := r.resend.Swap(false)
+		if r.step(func() (context.Context, func()) { return t.Context(), func() {} }, map[object.InodeID]bool{}, resend) != nil {
+			r.resend.Store(resend)
+		}
+	}
+	r.Add(open)
+	r.Add(closed)
+	if err := r.Sync(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	holdErr, releaseErr = down, down
+	r.Remove(closed)
+	round()
+	b.session = object.ClientID{2}
+	r.MoveFrom(former)
+	releaseErr = nil
+	if round(); !cluster[reference{former, open}] || cluster[reference{former, closed}] {
+		t.Fatalf("before the new session has the open file, the cluster has %v", cluster)
+	}
+	holdErr = nil
+	if round(); len(cluster) != 1 || !cluster[reference{b.session, open}] {
+		t.Fatalf("in the end, the cluster has %v", cluster)
+	}
+}

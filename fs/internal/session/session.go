@@ -288,7 +288,7 @@ func (s *Session) Close(begin BeginFunc) {
 	ctx, done := begin()
 	defer done()
 	if err := s.Backend.CloseLease(ctx); err != nil {
-		s.Log.Warn("cannot close the mount's session; its locks will be released when the client lease expires", "error", err)
+		s.Log.Warn("cannot close the mount's session; its locks go to whoever asks once the client lease has lapsed", "error", err)
 	}
 	if err := s.Backend.NewSession(); err != nil { // the backend may outlive the client
 		s.Log.Warn("cannot start a new client session", "error", err)

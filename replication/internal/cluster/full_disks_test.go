@@ -415,12 +415,12 @@ func TestSessionsStayWhileClocksDisagree(t *testing.T) {
 			list, _, err := v.IdleSessions(time.Now().Add(time.Hour).UnixNano(), object.UploadID{}, 10)
 			return err == nil && slices.Contains(list, s)
 		}
-		hosts[slices.Index(nodes, n)].SetWallClockAhead(48 * time.Hour)
+		hosts[slices.Index(nodes, n)].SetWallClockAhead(96 * time.Hour)
 		if n.Parts.GC.ExpireSessions(t.Context(), 0) == nil || !kept() {
 			t.Error("a session ended by a clock that nobody shares")
 		}
 		for _, h := range hosts {
-			h.SetWallClockAhead(48 * time.Hour)
+			h.SetWallClockAhead(96 * time.Hour)
 		}
 		if Must(t, n.Parts.GC.ExpireSessions(t.Context(), 0)); kept() {
 			t.Error("an idle session stays")

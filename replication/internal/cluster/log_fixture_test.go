@@ -162,6 +162,11 @@ func usesOfProtocol24() []func(*testing.T, *Node) {
 	return append(uses, useStandby, useClusterScheme, useSessionReset, UseEscapesFromAMovedTree)
 }
 
+// usesOfProtocol25 leave every operation of this release in the logs of a new node.
+func usesOfProtocol25() []func(*testing.T, *Node) {
+	return slices.Insert(usesOfProtocol24(), 1, useSilentClient)
+}
+
 // logsOfUses returns the entries that the uses log, and the records that they leave.
 func logsOfUses(t *testing.T, n *Node, uses []func(*testing.T, *Node)) (partitions []PartitionFixture) {
 	for _, use := range uses {
@@ -181,7 +186,7 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), usesOfProtocol24())
+	partitions := logsOfUses(t, OpenNode(t, cfg), usesOfProtocol25())
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))

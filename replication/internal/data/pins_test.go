@@ -186,11 +186,10 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 			t.Fatal("a held file changed")
 		}
 		assert.Kind(t, n.Hold(ctx, mine, both), object.KindStale)
-		if err := n.Release(ctx, other, both); err != nil {
-			t.Fatal(err)
-		}
+		Must(t, n.Release(ctx, other, both))
+		Must(t, n.Release(ctx, mine, both))
 		// The garbage is still known as such.
-		WaitFor(t, "the file to go when nobody renews", func() bool { _, err := n.GetAttr(ctx, f.ID); return err != nil })
+		WaitFor(t, "the file to go when nobody holds it", func() bool { _, err := n.GetAttr(ctx, f.ID); return err != nil })
 	})
 }
 

@@ -40,7 +40,10 @@ func TestHoldsAreKeptByRenewing(t *testing.T) {
 		if FileContent(t, n, f.ID) != "f" || FileContent(t, n, g.ID) != "g" {
 			t.Fatal("a held file changed")
 		}
-		// And without renewing they go.
+		if kept := keptFiles(t, n, session); kept > 0 {
+			t.Errorf("%d references have lapsed", kept)
+		}
+		Must(t, n.Release(ctx, session, all))
 		WaitFor(t, "the files to go", func() bool { _, err := n.GetAttr(ctx, f.ID); return err != nil })
 	})
 }

@@ -49,8 +49,10 @@ type Options struct {
 	Clock func() time.Duration
 	// Awake is a clock that stands while this node cannot hear from others. It times how long the node
 	// waits for them, and Clock how long it relies on its own leases; nil: Clock.
-	Awake  func() time.Duration
-	Logger *slog.Logger
+	Awake func() time.Duration
+	// KeepsLapsed reports whether holds outlast their period, until Forget; nil: never.
+	KeepsLapsed func() bool
+	Logger      *slog.Logger
 
 	serial bool // one message after another, each once, for tests
 }

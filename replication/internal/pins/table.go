@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -42,6 +43,7 @@ type hold struct {
 	until time.Duration
 	gen   uint64 // the lease that it was made under
 	sure  bool   // the inode was seen after the hold was here
+	user  string
 }
 
 func newPartition(t *Table, id object.PartitionID) *Partition {
@@ -156,7 +158,7 @@ func (p *Partition) Hold(ctx context.Context, ino object.InodeID, session object
 	for {
 		p.mu.Lock()
 		if p.admits() {
-			sure = p.hold(ino, session)
+			sure = p.hold(ino, session, fair.Owner(ctx))
 			p.mu.Unlock()
 			return sure, nil
 		}
@@ -167,7 +169,7 @@ func (p *Partition) Hold(ctx context.Context, ino object.InodeID, session object
 	}
 }
 
-func (p *Partition) hold(ino object.InodeID, session object.ClientID) (sure bool) {
+func (p *Partition) hold(ino object.InodeID, session object.ClientID, user string) (sure bool) {
 	p.used = true
 	m := p.holds[ino]
 	if m == nil {
@@ -179,7 +181,7 @@ func (p *Partition) hold(ino object.InodeID, session object.ClientID) (sure bool
 	if h.gen != p.lease.gen || h.until <= now { // h may be no hold at all
 		h = hold{gen: p.lease.gen}
 	}
-	h.until = now + p.t.o.Period
+	h.until, h.user = now+p.t.o.Period, user
 	m[session] = h
 	return h.sure
 }
@@ -209,7 +211,7 @@ func (p *Partition) Release(ino object.InodeID, session object.ClientID) {
 	}
 }
 
-// Expire forgets the holds of sessions that did not renew them.
+// Expire forgets the holds of sessions that did not renew them, unless lapsed ones are kept.
 func (p *Partition) Expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -221,6 +223,9 @@ func (p *Partition) Expire() {
 
 func (p *Partition) expire(ino object.InodeID, now time.Duration) {
 	m := p.holds[ino]
+	if len(m) == 0 || p.t.o.KeepsLapsed != nil && p.t.o.KeepsLapsed() {
+		return
+	}
 	for s, h := range m {
 		if h.until <= now {
 			delete(m, s)

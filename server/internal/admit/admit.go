@@ -156,6 +156,7 @@ func (r *Request) Enter(caller Caller) error {
 		r.queue = fair.Lane(r.queue, "mount") // an unlock may be waiting for this flush
 	}
 	r.SetUser(r.queue)
+	r.SetOwner(caller.User)
 	if err := r.checkRates(); err != nil {
 		return err
 	}

@@ -353,7 +353,7 @@ func (s *Service) listClients(c *gin.Context) error {
 		out.Clients[i] = api.ClusterClient{
 			ID: client.Session.String(), User: client.User, Address: client.Address,
 			Directories: client.Directories, Active: client.Active,
-			Lease: leaseStateText(client.Lease, client.Lapsed), LockedFiles: client.LockedFiles,
+			Lease: leaseStateText(client.Lease, client.Lapsed), LockedFiles: client.LockedFiles, KeptFiles: client.KeptFiles,
 		}
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)

@@ -11,12 +11,12 @@ import (
 )
 
 // endUnnoticed has the cluster register a mount's session without the mount's knowledge, as when the
-// response is lost, so that it ends for want of renewals. It repeats a change until the mount has
-// begun another session.
+// response is lost, and then end it, as it would after a day without renewals. It repeats a change until
+// the mount has begun another session.
 func endUnnoticed(t *testing.T, p *program, change func()) {
 	session := p.api.Session()
 	_, err := p.api.OpenLease(t.Context())
-	must(t, err)
+	must(t, errors.Join(err, p.api.CloseLease(t.Context())))
 	simcluster.Eventually(t, "the next session", func() error {
 		if change(); p.api.Session() == session {
 			return errors.New("the mount keeps its session")

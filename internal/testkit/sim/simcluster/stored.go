@@ -19,7 +19,7 @@ var recordKinds = map[byte]string{
 	'A': "quota shares", 'M': "label marks", 'N': "relabelings", 'B': "snapshot catalogs", 'T': "snapshots",
 	'K': "snapshot covers", 'G': "snapshot cuts", 'D': "dropped snapshots", 'h': "history",
 	'z': "history of snapshots", 'O': "mirrors", 'P': "path dependents", 'Y': "split directories",
-	'X': "recent names", 'H': "nameless files",
+	'X': "recent names", 'H': "nameless files", 'a': "parked references",
 }
 
 // controlKinds names those of replication/control, which take precedence in the control group.

@@ -23,6 +23,7 @@ const (
 	MethodKeepLead  uint16 = 0x66 // admin: ask the new leader to keep the leadership
 	MethodSpace     uint16 = 0x67 // quota: free space
 	MethodProbe     uint16 = 0x68 // faults: exchange reports of bad links and slow disks
+	MethodReleased  uint16 = 0x6e // openfiles: which of these references were released lately
 	MethodOpenFiles uint16 = 0x6f // openfiles: which of these files have references
 
 	MethodLease      uint16 = 0x70 // locks: register or renew a client lease
@@ -68,7 +69,7 @@ var MethodNames = map[uint16]string{
 	MethodUploads: "Uploads", MethodEvents: "Events", MethodStatus: "Peer", MethodInfo: "Facts",
 	MethodRanges: "Ranges", MethodTransfer: "Hand", MethodKeepLead: "Lead", MethodSpace: "Room",
 	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
-	MethodContest:  "Contest",
+	MethodContest: "Contest", MethodReleased: "Released",
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load", MethodProbe: "Probe",
 	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",

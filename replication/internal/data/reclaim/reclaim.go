@@ -60,8 +60,8 @@ type Collector struct {
 const (
 	sweepInterval = 10 * time.Second
 	reclaimBatch  = 128
-	// SessionIdle is how long an unused session lasts.
-	SessionIdle = 24 * time.Hour
+	// SessionIdle is how long the tokens of an unused session last. Clients rely on them for half of that.
+	SessionIdle = 48 * time.Hour
 
 	// Garbage waits for a fifteenth of a lease period, within these bounds. A mount reports an open
 	// file half a second late, and the file may be unlinked by then. The wait also batches garbage
@@ -134,7 +134,7 @@ func (gc *Collector) reclaim(ctx context.Context, p *progress, replica *txn.Repl
 		if ord++; ord == 0 {
 			at++
 		}
-		first, skipped, err := gc.reclaimList(ctx, p, list, seen)
+		first, skipped, err := gc.reclaimList(ctx, p, replica, list, seen)
 		if skipped && !remaining {
 			remaining, oldest = true, first
 		}
@@ -146,12 +146,17 @@ func (gc *Collector) reclaim(ctx context.Context, p *progress, replica *txn.Repl
 
 // reclaimList reclaims the unpinned items of a list that was read at index seen. If it skips any,
 // first is a lower bound on their indexes.
-func (gc *Collector) reclaimList(ctx context.Context, p *progress, list []namespace.Garbage, seen uint64) (first uint64, skipped bool, err error) {
-	items := make([]pins.Item, len(list))
+func (gc *Collector) reclaimList(ctx context.Context, p *progress, replica *txn.Replica, list []namespace.Garbage, seen uint64) (first uint64, skipped bool, err error) {
+	items, inos := make([]pins.Item, len(list)), make([]object.InodeID, len(list))
 	for i, g := range list {
-		items[i] = pins.Item{Inode: g.Inode, At: g.At, Whole: g.Whole}
+		items[i], inos[i] = pins.Item{Inode: g.Inode, At: g.At, Whole: g.Whole}, g.Inode
 	}
 	free, err := p.Pins.Free(ctx, items)
+	if err != nil {
+		return list[0].At, true, err
+	}
+	// The entry would spare them too, but be repeated in vain for a day.
+	parked, err := txn.ReadLocal(replica, func(v *namespace.View) (map[object.InodeID][]namespace.Parked, error) { return v.ParkedOf(inos) })
 	if err != nil {
 		return list[0].At, true, err
 	}
@@ -160,7 +165,7 @@ func (gc *Collector) reclaimList(ctx context.Context, p *progress, list []namesp
 		now.Limit, now.Date = now.Grace(), time.Time{}
 	}
 	for i, g := range list {
-		if free[i] && !p.drafts.isActive(g, now) {
+		if isParked := g.Whole && parked[g.Inode] != nil; free[i] && !isParked && !p.drafts.isActive(g, now) {
 			cmd.Items = append(cmd.Items, g)
 		} else if !skipped {
 			first, skipped = g.At, true

@@ -16,7 +16,7 @@ const JanitorInterval = time.Minute
 
 // SessionGrace is for how long a leader must itself have seen a session idle. An outage or a wrong clock
 // makes sessions look idle, although their mounts still need the stored results and the reserved inode IDs.
-func SessionGrace() time.Duration { return simhook.Size(simhook.SessionIdle, SessionIdle) / 24 }
+func SessionGrace() time.Duration { return simhook.Size(simhook.SessionIdle, SessionIdle) / 48 }
 
 // maxWatched bounds the idle sessions that a node watches at a time.
 const maxWatched = 1 << 18

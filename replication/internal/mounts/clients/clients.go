@@ -1,5 +1,5 @@
-// Package clients lists the sessions that hold delegations or a client lease anywhere in the
-// cluster, and evicts them.
+// Package clients lists the sessions that hold delegations, a client lease or parked references anywhere
+// in the cluster, and evicts them.
 package clients
 
 import (
@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/delegations"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/locks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -35,6 +36,7 @@ type Service struct {
 	Coord       *txn.Coordinator
 	Delegations *delegations.Service
 	Locks       *locks.Manager
+	OpenFiles   *openfiles.Service
 }
 
 // Client is a session, which usually belongs to a mount.
@@ -47,6 +49,7 @@ type Client struct {
 	Lease         namespace.LeaseState
 	Lapsed        bool // it is silent, and ends if its locks are wanted
 	LockedFiles   int
+	KeptFiles     int // to which it has parked references
 }
 
 // Listing has the clients in the order of their sessions.
@@ -118,12 +121,16 @@ func (svc *Service) collectHolders(ctx context.Context, c *collector) {
 	}
 }
 
-// collectLocks adds a partition's locks, and the client leases of the control group.
+// collectLocks adds a partition's locks and parked references, and the client leases of the control group.
 func (svc *Service) collectLocks(ctx context.Context, id object.PartitionID, c *collector) error {
 	var leases []namespace.Lease
+	var parked []namespace.Parked
 	var locked map[object.ClientID]int
 	err := svc.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
 		leases = nil // the read may be repeated
+		if parked, err = v.AllParked(); err != nil {
+			return err
+		}
 		if locked, err = v.LockedInodes(); err != nil || id != object.Control {
 			return err
 		}
@@ -137,6 +144,9 @@ func (svc *Service) collectLocks(ctx context.Context, id object.PartitionID, c *
 			client.Lease, client.Lapsed, client.User = l.State, l.Lapsed != 0, cmp.Or(client.User, l.User)
 		})
 	}
+	for _, p := range parked {
+		c.update(p.Session, func(client *Client) { client.KeptFiles, client.User = client.KeptFiles+1, cmp.Or(client.User, p.User) })
+	}
 	for session, count := range locked {
 		c.update(session, func(client *Client) { client.LockedFiles += count })
 	}
@@ -145,16 +155,16 @@ func (svc *Service) collectLocks(ctx context.Context, id object.PartitionID, c *
 
 // Eviction reports what a session had.
 type Eviction struct {
-	Delegations, Lease bool
+	Delegations, Lease, KeptFiles bool
 	// Problems names each node that may still have delegations of the session.
 	Problems []string
 }
 
-// Evict ends a session's delegations at every node, and its client lease. Writers wait for at most
-// one delegation lease, and the locks are dropped once every partition has fenced the session. A
+// Evict ends a session's delegations at every node, its parked references and its client lease. Writers wait
+// for at most one delegation lease, and the locks are dropped once every partition has fenced the session. A
 // mount that is alive may get new delegations, and new locks under a new session.
 //
-// Evict fails with KindNotFound if the session has neither, and every node has responded.
+// Evict fails with KindNotFound if the session has none of them, and every node has responded.
 func (svc *Service) Evict(ctx context.Context, session object.ClientID) (Eviction, error) {
 	limited, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
@@ -166,14 +176,20 @@ func (svc *Service) Evict(ctx context.Context, session object.ClientID) (Evictio
 		e.Lease = state != 0
 		return err
 	})
-	switch {
-	case err != nil:
+	if err == nil && e.Lease {
+		err = svc.Locks.CloseLease(ctx, session)
+	}
+	if err != nil {
 		return e, err
-	case e.Lease:
-		return e, svc.Locks.CloseLease(ctx, session)
-	case !e.Delegations && len(problems) == 0:
+	}
+	limited, cancel = context.WithTimeout(ctx, collectTimeout)
+	defer cancel()
+	if e.KeptFiles, err = svc.OpenFiles.Evict(limited, session); err != nil {
+		e.Problems = append(e.Problems, fmt.Sprintf("its open files may still be kept: %v", err))
+	}
+	if !e.Delegations && !e.Lease && !e.KeptFiles && len(e.Problems) == 0 {
 		return e, object.Errorf(object.KindNotFound,
-			"client %s has no delegations and no client lease: 'bucketdb cluster clients' lists those that do", session)
+			"client %s has no delegations, client lease or kept files: 'bucketdb cluster clients' lists those that do", session)
 	}
 	return e, nil
 }

@@ -7,31 +7,46 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/absence"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Service is safe for concurrent use.
-type Service struct {
-	Cluster *member.Member
-	Coord   *txn.Coordinator
+// Deps is everything that a Service uses.
+type Deps struct {
+	Background *background.Runner
+	Cluster    *member.Member
+	Coord      *txn.Coordinator
 
-	silent silentNodes
+	LeasePeriod time.Duration
 }
 
-// Acquire takes or renews a session's open-file references. Each lasts until Release, or until no node
-// has renewed it for a lease period. If a file was already deleted, Acquire references the rest and
-// returns KindStale.
+// Service is safe for concurrent use.
+type Service struct {
+	Deps
+	silent   silentNodes
+	releases releases
+}
+
+// New returns a service without references. Call Run.
+func New(d Deps) *Service {
+	return &Service{Deps: d, releases: releases{
+		at: cache.NewLRU[reference, time.Duration](maxReleases), unchecked: map[object.PartitionID][]reference{}}}
+}
+
+// Acquire takes or renews a session's open-file references. Each lasts until Release. One that this node has
+// not renewed for a lease period is parked, and then lasts for a day. If a file was already deleted, Acquire
+// references the rest and returns KindStale.
 func (svc *Service) Acquire(ctx context.Context, session object.ClientID, inos []object.InodeID) error {
-	byPartition := map[object.PartitionID][]object.InodeID{}
-	for _, ino := range inos {
-		byPartition[ino.Partition()] = append(byPartition[ino.Partition()], ino)
-	}
+	byPartition := groupByPartition(inos)
 	var parts errgroup.Group // in parallel, so that a leaderless partition blocks no other
 	var stale atomic.Pointer[error]
 	for id, all := range byPartition {
@@ -43,6 +58,14 @@ func (svc *Service) Acquire(ctx context.Context, session object.ClientID, inos [
 		return err // earlier references are unaffected
 	}
 	return *stale.Load()
+}
+
+func groupByPartition(inos []object.InodeID) map[object.PartitionID][]object.InodeID {
+	byPartition := map[object.PartitionID][]object.InodeID{}
+	for _, ino := range inos {
+		byPartition[ino.Partition()] = append(byPartition[ino.Partition()], ino)
+	}
+	return byPartition
 }
 
 // holdInPartition is Acquire for one partition. It stores a deleted inode's error in stale.
@@ -174,7 +197,7 @@ func (svc *Service) confirmUnlinked(
 	return stale, errPinExpired(inos[0])
 }
 
-// Release drops a session's open-file references.
+// Release drops a session's open-file references. Parked ones follow in the background.
 func (svc *Service) Release(_ context.Context, session object.ClientID, inos []object.InodeID) error {
 	for _, ino := range inos {
 		p, err := svc.Coord.Partition(ino.Partition())
@@ -183,6 +206,10 @@ func (svc *Service) Release(_ context.Context, session object.ClientID, inos []o
 		}
 		p.Pins.Release(ino, session)
 		p.WakeGC()
+		if absence.IsAllowed(svc.Cluster) {
+			svc.releases.at.Add(reference{ino, session}, svc.Cluster.Uptime())
+			svc.releases.queue(p.ID, reference{ino, session})
+		}
 	}
 	return nil
 }

@@ -2,6 +2,8 @@ package openfiles
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,7 +22,7 @@ const (
 	silentFor                   = 30 * time.Second
 )
 
-// OpenAmong returns those of the files to which a responding node has a reference. It is for
+// OpenAmong returns those of the files to which a responding node or partition has a reference. It is for
 // accounting: only package pins can tell that a file may be reclaimed.
 func (svc *Service) OpenAmong(ctx context.Context, inos []object.InodeID) (map[object.InodeID]bool, error) {
 	var mu sync.Mutex // guards open
@@ -42,7 +44,18 @@ func (svc *Service) OpenAmong(ctx context.Context, inos []object.InodeID) (map[o
 		}
 	}
 	queries.Wait()
+	add(svc.parkedAmong(ctx, inos)) // last, since references move from the nodes to the partitions
 	return open, ctx.Err()
+}
+
+func (svc *Service) parkedAmong(ctx context.Context, inos []object.InodeID) (found []object.InodeID) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	for id, list := range groupByPartition(inos) {
+		parked, _ := svc.parkedOf(ctx, id, list)
+		found = slices.AppendSeq(found, maps.Keys(parked))
+	}
+	return found
 }
 
 func (svc *Service) openHere(inos []object.InodeID) (open []object.InodeID) {
@@ -67,8 +80,9 @@ func (svc *Service) openAt(ctx context.Context, node control.NodeID, inos []obje
 	return open
 }
 
-// HandleCalls registers the handler for the queries of other nodes.
+// HandleCalls registers the handlers for the queries of other nodes.
 func (svc *Service) HandleCalls() {
+	svc.Cluster.Net.HandleCall(member.MethodReleased, svc.serveReleased)
 	svc.Cluster.Net.HandleCall(member.MethodOpenFiles, func(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 		var inos []object.InodeID
 		if err := cbor.Unmarshal(request, &inos); err != nil {

@@ -13,7 +13,7 @@ const every = 5000; // milliseconds between requests
  * @property {string} [address]
  * @property {number} directories
  * @property {boolean} active
- * @property {"none" | "active" | "ending"} lease
+ * @property {"none" | "active" | "lapsed" | "ending"} lease
  * @property {number} locked_files
  */
 
@@ -55,7 +55,7 @@ export function mountsView() {
 
 /** @param {Client} client @returns {HTMLElement} */
 function badge({ active, lease }) {
-  const [kind, text] = lease === "ending" ? ["warn", "ending"] : active || lease === "active" ? ["good", "active"] : ["busy", "idle"];
+  const [kind, text] = lease === "ending" || lease === "lapsed" ? ["warn", lease] : active || lease === "active" ? ["good", "active"] : ["busy", "idle"];
   return h("span", { class: `badge ${kind}` }, text);
 }
 
