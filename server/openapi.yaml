@@ -2329,7 +2329,7 @@ components:
     job: {name: job, in: path, required: true, schema: {type: string}, description: a background job's name}
     node: {name: node, in: path, required: true, schema: {type: string}, description: a node's id}
     inode: {name: inode, in: path, required: true, schema: {$ref: "#/components/schemas/ID"}}
-    lockClass: {name: class, in: query, required: true, schema: {type: string, enum: [posix, flock, marker]}}
+    lockClass: {name: class, in: query, required: true, schema: {type: string, enum: [posix, flock, marker, database]}}
     lockOwner: {name: owner, in: query, required: true, schema: {type: string}, description: a 64-bit number}
     lockFirst: {name: first, in: query, schema: {type: integer, format: int64}, description: first byte; default 0}
     lockLast: {name: last, in: query, schema: {type: integer, format: int64}, description: last byte; default the end of the file}
@@ -3418,7 +3418,7 @@ components:
       required: [class, owner, first, last]
       additionalProperties: false
       properties:
-        class: {type: string, enum: [posix, flock, marker]}
+        class: {type: string, enum: [posix, flock, marker, database]}
         session: {type: string, description: "in responses, the lock's session if it is the caller's"}
         owner: {type: string, description: a 64-bit number that the client chooses}
         exclusive: {type: boolean}
@@ -3431,7 +3431,7 @@ components:
       required: [class, owner]
       additionalProperties: false
       properties:
-        class: {type: string, enum: [posix, flock, marker]}
+        class: {type: string, enum: [posix, flock, marker, database]}
         owner: {type: string, description: a 64-bit number that the client chooses}
         exclusive: {type: boolean}
         first: {type: integer, format: int64, description: first byte; default 0}

@@ -38,7 +38,7 @@ type Unlock struct {
 // CancelLock ends the Lock of the command's token: its result is the answer if it has one,
 // else this is, and stays, its result: that it failed with Kind.
 type CancelLock struct {
-	Kind object.Kind `cbor:"1,keyasint"` // KindCanceled or KindDeadlock
+	Kind object.Kind `cbor:"1,keyasint"` // KindCanceled, KindDeadlock or, since formats.Rules25, KindNoLocks
 }
 
 // DropLocks drops the locks of sessions, a bounded number of them; Done in its result:
@@ -97,6 +97,9 @@ func (s *state) lock(c *Lock) *Result {
 		return failf(object.KindStale, "the file was deleted")
 	}
 	old := s.locks(c.Inode)
+	if o := Excluder(old, &c.Lock); o != nil {
+		return &Result{Conflict: new(*o), Waits: c.Wait}
+	}
 	list := old
 	if c.Lock.Class == object.LockFlock {
 		mine := slices.IndexFunc(old, func(o object.Lock) bool { return o.Mine(&c.Lock) })
@@ -120,8 +123,8 @@ func (s *state) lock(c *Lock) *Result {
 		return noLocks()
 	}
 	s.setLocks(c.Inode, old, out)
-	if _, some := object.WithoutLock(list, &c.Lock); some || c.Lock.Class == object.LockMarker {
-		s.freed(c.Inode) // a write lock may have become a read lock, or waiters must recall
+	if _, some := object.WithoutLock(list, &c.Lock); some || c.Lock.Class == object.LockMarker || c.Lock.Class == object.LockDatabase {
+		s.freed(c.Inode) // a write lock may have become a read lock, or waiters must recall or be refused
 	}
 	return &Result{}
 }
@@ -148,8 +151,11 @@ func (s *state) unlock(c *Unlock) *Result {
 }
 
 func (s *state) cancelLock(c *CancelLock) *Result {
-	if c.Kind == object.KindDeadlock {
+	switch c.Kind {
+	case object.KindDeadlock:
 		return failf(c.Kind, "waiting for this lock would deadlock")
+	case object.KindNoLocks:
+		return failf(c.Kind, "%s", ErrDatabaseInUse)
 	}
 	return failf(object.KindCanceled, "the client is no longer waiting for the lock")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// LockClass is the class of a lock in JSON: "posix", "flock" or "marker".
+// LockClass is the class of a lock in JSON: "posix", "flock", "marker" or "database".
 type LockClass object.LockClass
 
 // MarshalText implements encoding.TextMarshaler.
@@ -22,6 +22,8 @@ func (l LockClass) MarshalText() ([]byte, error) {
 		return []byte("flock"), nil
 	case object.LockMarker:
 		return []byte("marker"), nil
+	case object.LockDatabase:
+		return []byte("database"), nil
 	}
 	return nil, object.Errorf(object.KindInternal, "lock class %d has no name", l)
 }
@@ -35,6 +37,8 @@ func (l *LockClass) UnmarshalText(b []byte) error {
 		*l = LockClass(object.LockFlock)
 	case "marker":
 		*l = LockClass(object.LockMarker)
+	case "database":
+		*l = LockClass(object.LockDatabase)
 	default:
 		return object.Errorf(object.KindInvalid, `%q is not a lock class (posix or flock)`, b)
 	}

@@ -2,7 +2,7 @@ package object
 
 import "math"
 
-// LockClass is the kind of an advisory lock. Locks of different classes never meet.
+// LockClass is the kind of an advisory lock. Locks of different classes never conflict.
 type LockClass uint8
 
 // The lock classes.
@@ -16,6 +16,10 @@ const (
 	// after the program has released them, until it is recalled. It is shared, covers the whole
 	// file, and has a number in PID that is unique in its session.
 	LockMarker LockClass = 0x80
+	// LockDatabase is no lock of a program either. It covers the whole file, and makes other sessions'
+	// requests for POSIX and database locks fail at once. An exclusive one is itself refused while another
+	// session has a POSIX lock. Mounts take it for databases whose programs share memory through a file.
+	LockDatabase LockClass = 0x81
 )
 
 // MaxLocks is the largest number of locks on one inode.
@@ -57,6 +61,10 @@ func (l *Lock) Check() error {
 	case l.Class == LockMarker:
 		if l.Exclusive || l.First != 0 || l.Last != LastByte {
 			return Errorf(KindInvalid, "a marker must be shared, and cover the whole file")
+		}
+	case l.Class == LockDatabase:
+		if l.First != 0 || l.Last != LastByte {
+			return Errorf(KindInvalid, "a database lock must cover the whole file")
 		}
 	case l.Class != LockPOSIX && l.Class != LockFlock:
 		return Errorf(KindInvalid, "lock class %d is neither POSIX nor flock", l.Class)

@@ -194,7 +194,7 @@ func New(t Target, o Options) *Client {
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(buffers), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,
-		Cover: c.Cache.Cover, Revalidate: c.revalidate, Journal: o.Journal})
+		Cover: c.Cache.Cover, Revalidate: c.revalidate, Journal: o.Journal, NameOf: c.lastName, PathOf: c.lastPath})
 	if b, ok := b.(session.RecallBackend); ok && c.Cache.Client != nil {
 		c.locks.Recalls = session.NewRecalls(b)
 	}

@@ -43,6 +43,12 @@ func (c *Client) Unlock(caller context.Context, h *Handle, l object.Lock) error 
 	return c.locks.Unlock(caller, h, l)
 }
 
+// lastName is NameOf of locks.Options.
+func (c *Client) lastName(ino object.InodeID) *object.Spot {
+	at, _ := c.Inodes.LastName(ino)
+	return at
+}
+
 // revalidate makes reads under a new lock see what the previous owner wrote. If it fails, the lock
 // must not be used.
 func (c *Client) revalidate(caller context.Context, fl *content.File) error {

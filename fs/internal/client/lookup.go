@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/locks"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -81,7 +82,7 @@ func (c *Client) reference(at object.Spot, n *object.Inode, stamp metacache.Stam
 func (c *Client) trackName(n *object.Inode, at object.Spot) time.Duration {
 	// Only one name per inode is tracked.
 	recallable := c.Cache.LongTTL() && (n.IsDir() || n.Nlink == 1)
-	if recallable || n.Keeps || c.Inodes.PathHints && !n.IsDir() {
+	if recallable || n.Keeps || !n.IsDir() && (c.Inodes.PathHints || locks.IsSharedMemory(at.Name)) {
 		// A frontend keeps only one name for a directory.
 		if before := c.Inodes.SetName(n.ID, at, n.Keeps); before != nil && c.Cache.LongTTL() && !n.IsDir() {
 			c.opts.Frontend.InvalidateName(*before, 0)

@@ -26,7 +26,7 @@ type node struct {
 	lastEvent   uint64 // log index of the last change seen in an event
 	refreshed   uint64 // log index up to which the frontend has brought itself up to date
 
-	name      *object.Spot // set if the bucket is versioned, or with PathHints or a long TTL
+	name      *object.Spot // set in a versioned bucket, with PathHints or a long TTL, and for a database's shared memory
 	altName   *object.Spot // with PathHints: the previous name, or the target of a rename in flight
 	versioned bool         // its bucket is versioned
 	dentry    object.Spot  // of a directory: where the frontend last found it

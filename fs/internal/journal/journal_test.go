@@ -71,7 +71,7 @@ func samples() []Value {
 		&File{ID: 1, Size: 2, Mode: 3, UID: 4, GID: 5, Version: 6, Ticket: 7, Losses: 8, LossesAtOpen: 9, LossesSeen: 10, Reported: 2, Lost: failure},
 		&Handle{1, 2, true, false, true, false, 3, 4},
 		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}, false},
-		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}, nil},
+		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}, nil, nil, false},
 		&LostCall{1, at, true, false, 2, 3, false, true, false},
 		&Losses{true},
 		&Dropped{{1, failure}, {Count: 2}},

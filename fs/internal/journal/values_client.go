@@ -207,6 +207,10 @@ type Locks struct {
 	Owners    []LockOwner
 	// Releasing has what has left Held, and may guard unsent changes. Its owners are among those of Doubts.
 	Releasing []object.Lock
+	// Database has the database and its log, if File is their shared memory and the cluster may have its database
+	// locks. HoldsDatabase says that those were granted.
+	Database      []object.InodeID
+	HoldsDatabase bool
 }
 
 // LockOwner says that an owner has taken locks through a Handle.
@@ -227,6 +231,8 @@ func (v *Locks) fields(c *codec) {
 	list(c, &v.Abandoned, lock)
 	list(c, &v.Owners, func(o *LockOwner, c *codec) { number(c, &o.Handle, &o.Owner) })
 	list(c, &v.Releasing, lock)
+	list(c, &v.Database, func(ino *object.InodeID, c *codec) { number(c, ino) })
+	c.flags(&v.HoldsDatabase)
 }
 
 // LostCall is a queued call that has failed.

@@ -23,7 +23,9 @@ func (fl *file) save() {
 	}
 	v := &fl.saved
 	v.File, v.Held, v.Abandoned, v.Releasing, v.Owners = fl.ino, fl.held, fl.abandoned, fl.unlocking, v.Owners[:0]
-	if v.Doubts = append(append(v.Doubts[:0], fl.doubts...), fl.unlocking...); len(v.Held)+len(v.Doubts)+len(v.Abandoned) == 0 {
+	v.Doubts = append(append(v.Doubts[:0], fl.doubts...), fl.unlocking...)
+	v.Database, v.HoldsDatabase = fl.database.files, fl.database.held
+	if len(v.Held)+len(v.Doubts)+len(v.Abandoned)+len(v.Database) == 0 {
 		fl.journal.Remove(&fl.record)
 		return
 	}
@@ -98,12 +100,19 @@ func (m *Manager) Inherit(handles map[uint64]*content.Handle) (repair func()) {
 		fl.save()
 		m.Journal.Remove(&record)
 	}
-	var repairs []func()
+	var repairs, databases []func()
 	ls := m.Session.Peek()
 	m.inDoubt = map[object.InodeID][]*file{}
 	for _, fl := range files {
-		if len(fl.doubts) > 0 {
+		if len(fl.doubts) > 0 || fl.database.files != nil {
 			m.inDoubt[fl.ino] = append(m.inDoubt[fl.ino], fl)
+		}
+		if fl.database.files != nil {
+			_, done := fl.enqueueLockOp(databaseOps) // it is the first
+			databases = append(databases, func() {
+				defer done()
+				m.releaseDatabase(fl)
+			})
 		}
 		for _, scope := range fl.doubts {
 			released := slices.DeleteFunc(slices.Clone(fl.unlocking), func(l object.Lock) bool { return !l.Mine(&scope) })
@@ -123,7 +132,11 @@ func (m *Manager) Inherit(handles map[uint64]*content.Handle) (repair func()) {
 	if ls == nil {
 		m.RevokeAll()
 	}
-	return func() { _ = op.Parallel(maxRepairs, repairs, func(repair func()) error { repair(); return nil }) }
+	return func() {
+		for _, step := range [][]func(){repairs, databases} { // a database is unused once its POSIX locks are repaired
+			_ = op.Parallel(maxRepairs, step, func(repair func()) error { repair(); return nil })
+		}
+	}
 }
 
 // repair reduces an owner's locks at the cluster to those that it holds. released are those that it was giving up.
@@ -139,6 +152,9 @@ func (m *Manager) repair(ls *session.Lease, fl *file, scope object.Lock, release
 
 // inherit adds a record to a file that is not yet in use.
 func (m *Manager) inherit(fl *file, v journal.Locks, handles map[uint64]*content.Handle) {
+	if len(v.Database) > 0 {
+		fl.database = database{files: v.Database, held: v.HoldsDatabase}
+	}
 	open := map[uint64]bool{}
 	for _, o := range v.Owners {
 		if ch := handles[o.Handle]; ch != nil {

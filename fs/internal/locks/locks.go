@@ -5,9 +5,12 @@ package locks
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
@@ -50,6 +53,9 @@ type Options struct {
 	// file cheap to read.
 	Recalls *session.Recalls
 	Cover   func(context.Context, object.InodeID)
+	// NameOf returns a file's name, or nil. PathOf returns its path for the log.
+	NameOf func(object.InodeID) *object.Spot
+	PathOf func(object.InodeID) string
 	// Revalidate makes reads under a new lock see what the previous owner wrote.
 	Revalidate func(context.Context, *content.File) error
 }
@@ -61,10 +67,14 @@ type Manager struct {
 	files map[*content.File]*file
 	// inDoubt has the files as they were inherited, if they need a repair. That may outlast their close.
 	inDoubt map[object.InodeID][]*file
+	// refusals limits the log of refused locks, since programs repeat their requests.
+	refusals rate.Sometimes
 }
 
 // New returns a Manager without locks.
-func New(o Options) *Manager { return &Manager{Options: o, files: map[*content.File]*file{}} }
+func New(o Options) *Manager {
+	return &Manager{Options: o, files: map[*content.File]*file{}, refusals: rate.Sometimes{Interval: 10 * time.Second}}
+}
 
 // requester begins lock requests.
 type requester interface {
@@ -111,6 +121,11 @@ func (m *Manager) Lock(by context.Context, ch *content.Handle, l object.Lock, wa
 	ctx, done := begin(caller)
 	defer done()
 	switch granted, err := m.lock(ctx, h, l, waiting != nil); {
+	case object.IsKind(err, object.KindNoLocks):
+		m.refusals.Do(func() {
+			m.Log.Warn("a program's lock was refused with ENOLCK", "path", m.PathOf(ch.File.ID), "error", err)
+		})
+		return err
 	case err != nil:
 		return err
 	case !granted:
@@ -159,13 +174,12 @@ func (m *Manager) BeforeWrite(by context.Context, ch *content.Handle) {
 	}
 }
 
-// isUnsureOf reports whether a file has locks that the client is unsure of.
+// isUnsureOf reports whether a file relies on locks that the client is unsure of.
 func (m *Manager) isUnsureOf(cf *content.File) bool {
 	if m.Session.Current() != nil || m.Session.Peek() == nil {
 		return false
 	}
-	fl := m.fileOf(cf, false)
-	return fl != nil && fl.isLocked()
+	return slices.Contains(m.Locked(), cf.ID)
 }
 
 // lock takes a lock. granted is false if the request does not block and another lock conflicts.
@@ -181,9 +195,7 @@ func (m *Manager) lock(ctx context.Context, h *handle, l object.Lock, block bool
 			return false, err
 		}
 		var conflict *object.Lock
-		if granted, err = m.lockCached(ctx, h, l); !granted && err == nil {
-			granted, conflict, err = m.requestLock(ctx, h, l, block)
-		}
+		granted, conflict, err = m.attempt(ctx, h, l, block)
 		switch {
 		case object.IsKind(err, object.KindSessionEnded):
 			if lost := m.Writer.Check(h.content); lost != nil {
@@ -200,6 +212,19 @@ func (m *Manager) lock(ctx context.Context, h *handle, l object.Lock, block bool
 		}
 	}
 	return granted, err
+}
+
+// attempt takes a lock from the cache or from the cluster, once.
+func (m *Manager) attempt(ctx context.Context, h *handle, l object.Lock, block bool) (granted bool, conflict *object.Lock, err error) {
+	leave, err := m.enterDatabase(ctx, h.file, l)
+	if err != nil {
+		return false, nil, err
+	}
+	defer leave()
+	if granted, err = m.lockCached(ctx, h, l); granted || err != nil {
+		return granted, nil, err
+	}
+	return m.requestLock(ctx, h, l, block)
 }
 
 // isReleasing reports whether this client is releasing l: close(2) has returned, but its RELEASE is

@@ -36,7 +36,7 @@ func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) e
 	ctx, done = m.Ops.BeginNow(by)
 	defer done()
 	if cached, _ := m.unlockCached(ctx, fl, l); cached { // otherwise release goes on trying
-		return nil
+		return m.afterUnlock(ctx, fl)
 	}
 	err = awaitUnlock(ctx, releaseAsync(fl, l, m.release))
 	return cmp.Or(err, m.Writer.Check(h)) // the session may have ended first
@@ -93,6 +93,7 @@ func releaseAsync(fl *file, l object.Lock, release func(*file, object.Lock) erro
 // release releases the owner's locks in a range, retrying until that succeeds or the session ends.
 // It fails with KindNoLocks if it would split a lock on a file that is at the limit.
 func (m *Manager) release(fl *file, l object.Lock) error {
+	defer m.afterUnlock(m.Ops.Context, fl) // fails only when the client ends
 	fl.returnCache(l.Owner)
 	var done func()
 	ls := m.Session.Peek()
@@ -296,5 +297,6 @@ func (m *Manager) releaseHandle(h *handle) {
 		if fl.mu.Unlock(); c != nil {
 			fl.returnCache(c.scope.Owner)
 		}
+		_ = m.afterUnlock(m.Ops.Context, fl) // a late release would end the locks of the file's next open
 	})
 }

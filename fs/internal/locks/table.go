@@ -31,6 +31,7 @@ type file struct {
 	pending   map[uint64]chan struct{}
 	cache     *lockCache // nil if there is none
 	use       lockUse
+	database  database
 	doubts    []object.Lock // see doubt
 	abandoned []object.Lock // requests that are being resolved in the background
 	record    journal.Record
@@ -160,7 +161,7 @@ func (fl *file) beginUnlock(l object.Lock) (done func()) {
 func (fl *file) isLocked() bool {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	return len(fl.held)+len(fl.unlocking) > 0
+	return len(fl.held)+len(fl.unlocking) > 0 || fl.database.held
 }
 
 // restoreLock undoes forgetLock.
@@ -249,24 +250,33 @@ func (m *Manager) allFiles(yield func(*file) bool) {
 	}
 }
 
-// Locked returns the files with a lock that a program relies on.
+// Locked returns the files with a lock that a program relies on, and the databases that those guard.
 func (m *Manager) Locked() (files []object.InodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for fl := range m.allFiles {
 		if fl.isLocked() {
-			files = append(files, fl.ino)
+			files = append(append(files, fl.ino), fl.guardedFiles()...)
 		}
 	}
 	return files
 }
 
-// RevokeAll handles the end of the session. It fails every handle that held a lock, and returns their
-// files. The caller holds Session.Fence.
-func (m *Manager) RevokeAll() (files []object.InodeID) {
+// RevokeAll handles the end of the session. It fails every handle that held a lock or is of a guarded
+// database, and returns their files. The caller holds Session.Fence.
+func (m *Manager) RevokeAll() []object.InodeID {
+	locked, guarded := m.revokeLocks()
+	for _, cf := range m.openAmong(guarded) {
+		cf.FailHandles()
+	}
+	return append(locked, guarded...)
+}
+
+func (m *Manager) revokeLocks() (files, guarded []object.InodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for fl := range m.allFiles {
+		guarded = append(guarded, fl.guardedFiles()...)
 		fl.mu.Lock()
 		lost := slices.Concat(fl.held, fl.unlocking)
 		if len(lost) > 0 {
@@ -281,9 +291,9 @@ func (m *Manager) RevokeAll() (files []object.InodeID) {
 				ch.MarkLost()
 			}
 		}
-		fl.held, fl.unlocking = nil, nil
+		fl.held, fl.unlocking, fl.database = nil, nil, database{calls: fl.database.calls}
 		fl.save()
 		fl.mu.Unlock()
 	}
-	return files
+	return files, guarded
 }

@@ -3,10 +3,12 @@ package cluster_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/clients"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -35,7 +37,20 @@ func useSilentClient(t *testing.T, n *Node) {
 	awaitKept(1)
 }
 
-func TestSilentClientIsRecordedOnlyOnceTheUpgradeIsFinished(t *testing.T) {
+// useDatabaseLock has a database lock exclude a request that does not wait, and one that would.
+func useDatabaseLock(t *testing.T, n *Node) {
+	file := NewFile(t, n, Mkdirs(t, n, "database"), "db-shm", "x").ID
+	user, other := NewLocker(t, n), NewLocker(t, n)
+	user.Lock(file, databaseLock)
+	for _, wait := range []time.Duration{0, time.Second} {
+		_, err := n.Lock(other.Next(), file, ExclusiveLock(1, 0, 0), wait)
+		assert.Kind(t, err, object.KindNoLocks)
+	}
+}
+
+var databaseLock = object.Lock{Class: object.LockDatabase, Exclusive: true, Last: object.LastByte}
+
+func TestSilenceAndDatabaseLocksAreRecordedOnlyOnceTheUpgradeIsFinished(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := NewConfig(t)
 		cfg.Partitions, cfg.Env.Protocol = 2, formats.PreviousProtocol
@@ -46,6 +61,9 @@ func TestSilentClientIsRecordedOnlyOnceTheUpgradeIsFinished(t *testing.T) {
 		f := NewFile(t, n, dir, "f", "x").ID
 		Must(t, n.Hold(ctx, l.Session, []object.InodeID{f}))
 		Must(t, n.Unlink(ctx, dir, "f"))
+		_, err := n.Lock(l.Next(), f, databaseLock, 0)
+		assert.Kind(t, err, object.KindInvalid)
+		assert.Kind(t, n.Unlock(l.Next(), f, databaseLock), object.KindInvalid)
 		l.FallSilent()
 		WaitFor(t, "the session and the file to end", func() bool {
 			list, err := n.Clients(ctx)
@@ -62,5 +80,6 @@ func TestSilentClientIsRecordedOnlyOnceTheUpgradeIsFinished(t *testing.T) {
 		}
 		Must(t, n.FinishUpgrade(ctx))
 		useSilentClient(t, n)
+		useDatabaseLock(t, n)
 	})
 }

@@ -30,7 +30,7 @@ const (
 // holdersAgainst returns the other sessions whose locks in list keep l from being granted.
 func holdersAgainst(list []object.Lock, l *object.Lock) (holders []object.ClientID) {
 	for i := range list { // which is mostly in the order of sessions
-		if o := &list[i]; o.Session != l.Session && o.Conflicts(l) && !slices.Contains(holders, o.Session) {
+		if o := &list[i]; o.Session != l.Session && (o.Conflicts(l) || namespace.Excludes(o, l)) && !slices.Contains(holders, o.Session) {
 			holders = append(holders, o.Session)
 		}
 	}

@@ -98,8 +98,8 @@ type Answer struct {
 // up to MaxWait; if the lock is not granted, call Lock with the same token, or CancelLock.
 //
 // Errors: KindPrecondition (no lease; see OpenLease), KindSessionEnded (all the session's locks are
-// lost), KindDeadlock, KindCanceled (by CancelLock), KindNoLocks, KindStale and KindInvalid. Retry
-// after KindTimeout or KindUnavailable.
+// lost), KindDeadlock, KindCanceled (by CancelLock), KindNoLocks (too many, or another session
+// has the database), KindStale and KindInvalid. Retry after KindTimeout or KindUnavailable.
 func (mgr *Manager) Lock(
 	ctx context.Context, mut txn.Mutation, ino object.InodeID, l object.Lock, wait time.Duration,
 ) (Answer, error) {
@@ -111,11 +111,17 @@ func (mgr *Manager) Lock(
 	if err := l.Check(); err != nil {
 		return Answer{}, err
 	}
+	if err := mgr.checkClass(ctx, &l); err != nil {
+		return Answer{}, err
+	}
 	if err := mgr.requireLease(ctx, t.Session); err != nil {
 		return Answer{}, err
 	}
 	a, err := mgr.takeLock(ctx, &lockRequest{Inode: ino, Lock: l, Token: *t}, min(wait, MaxWait))
-	if a.Granted && l.Class != object.LockMarker {
+	if isAboutDatabase(&l, a.Conflict) {
+		return Answer{}, namespace.ErrDatabaseInUse
+	}
+	if a.Granted && l.Class != object.LockMarker && l.Class != object.LockDatabase {
 		mgr.counts.granted.Add(1)
 	}
 	return a, err
@@ -171,6 +177,9 @@ func (mgr *Manager) Unlock(ctx context.Context, mut txn.Mutation, ino object.Ino
 	if err != nil {
 		return err
 	}
+	if err := mgr.checkClass(ctx, &l); err != nil {
+		return err
+	}
 	l.Session = t.Session
 	r, err := mgr.Coord.Propose(ctx, ino.Partition(), &namespace.Command{Token: t, Unlock: &namespace.Unlock{Inode: ino, Lock: l}})
 	if err != nil {
@@ -206,7 +215,7 @@ func (mgr *Manager) TestLock(ctx context.Context, ino object.InodeID, l object.L
 	if err != nil {
 		return nil, err
 	}
-	return object.LockInTheWay(list, &l), nil
+	return conflictOf(list, &l), nil
 }
 
 // lockToken returns mut's token, which every lock operation requires.

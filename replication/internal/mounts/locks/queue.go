@@ -207,6 +207,10 @@ func (qt *queueTable) pass(ino object.InodeID, waiters []*waiter) error {
 		qt.mu.Lock()
 		polled := w.polls > 0
 		qt.mu.Unlock()
+		if namespace.Excluder(list, &req.Lock) != nil { // it was granted during the wait
+			qt.cancel(qt.mgr.Background.Context(), w, object.KindNoLocks)
+			continue
+		}
 		if i := slices.IndexFunc(list, func(o object.Lock) bool { return o.Conflicts(&req.Lock) }); i >= 0 {
 			qt.blocked(w, &list[i])
 			qt.mgr.startRecalls(ino, list, &req.Lock)

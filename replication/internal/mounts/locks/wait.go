@@ -39,6 +39,12 @@ func (mgr *Manager) awaitLock(ctx context.Context, req *lockRequest, wait time.D
 		if !r.Waits {
 			return answerOf(r), r.Err()
 		}
+		if isAboutDatabase(&req.Lock, r.Conflict) && r.Conflict.Session != req.Lock.Session {
+			if a, decided, err := mgr.refuseWaiter(ctx, req); decided {
+				return a, err
+			}
+			continue
+		}
 		mgr.contest(ctx, holdersAgainst([]object.Lock{*r.Conflict}, &req.Lock)) // the wait may be too short for ContestForWaiters
 		left := time.Until(end)
 		if left <= 0 {
