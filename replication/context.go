@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 )
 
 // Callers describe a change through its context. The forwarders read that once, and pass it on as
@@ -46,3 +47,17 @@ func UnderKey(ctx context.Context, bucket, key string) context.Context {
 	mut.UnderKey = &txn.ObjectKey{Bucket: bucket, Key: key}
 	return context.WithValue(ctx, mutationKey{}, mut)
 }
+
+// Flush is the condition of a mount's flush. See WithFlush.
+type Flush = namespace.Flush
+
+// WithFlush makes the change of a file with ctx fail with KindOvertaken unless a condition holds. It has no
+// effect while the cluster's upgrade is open.
+func WithFlush(ctx context.Context, f Flush) context.Context {
+	mut := mutationOf(ctx)
+	mut.Flush = &f
+	return context.WithValue(ctx, mutationKey{}, mut)
+}
+
+// WithMount says that the changes with ctx are those of a mount, whose conditions they therefore never fail.
+func WithMount(ctx context.Context, mount uint64) context.Context { return txn.WithMount(ctx, mount) }

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/queued"
 )
 
@@ -36,3 +37,6 @@ const (
 func (n *Node) ApplyLog(ctx context.Context, l QueuedLog) (QueuedApplied, error) {
 	return n.queued.Apply(ctx, mutationOf(ctx), l)
 }
+
+// TakesTails reports whether every node knows QueuedStep.Tail.
+func (n *Node) TakesTails() bool { return n.cluster.Uses(formats.Rules25) }

@@ -29,6 +29,8 @@ type Untouched struct {
 	Seen  uint64         `cbor:"2,keyasint,omitempty"`
 	// Bytes, if set, is all that counts: from and to.
 	Bytes *[2]int64 `cbor:"3,keyasint,omitempty"`
+	// Permissions says that the mode and the owner count besides Bytes. Since formats.Rules25.
+	Permissions bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Alike is the condition that the inodes of a step are in this bucket only, and have this storage scheme. A
@@ -40,7 +42,7 @@ type Alike struct {
 }
 
 // check evaluates the condition on an inode's record, which is nil if it is gone.
-func (c *Untouched) check(r *inodeRec, holder HolderID) *Result {
+func (c *Untouched) check(r *inodeRec, a Author) *Result {
 	var within *Piece
 	if c.Bytes != nil {
 		within = &Piece{c.Bytes[0], c.Bytes[1]}
@@ -48,7 +50,9 @@ func (c *Untouched) check(r *inodeRec, holder HolderID) *Result {
 	switch {
 	case r == nil || r.I.Nlink == 0:
 		return failf(object.KindStale, "another client has removed inode %s since the call was queued", c.Inode)
-	case !r.changedByOthers(holder, c.Seen, within):
+	case c.Permissions && len(r.PermissionTrail.byOthers(a, c.Seen)) > 0:
+		return failf(object.KindConflict, "another client has set the mode or the owner of inode %s since the call was queued", c.Inode)
+	case !r.changedByOthers(a, c.Seen, within):
 		return nil
 	case within != nil:
 		return failf(object.KindConflict, "another client has written the same bytes of inode %s since the call was queued", c.Inode)
@@ -56,11 +60,11 @@ func (c *Untouched) check(r *inodeRec, holder HolderID) *Result {
 	return failf(object.KindConflict, "another client has changed inode %s since the call was queued", c.Inode)
 }
 
-// CheckUntouched evaluates a condition on an inode of the partition, for a holder.
-func (v *View) CheckUntouched(c Untouched, holder HolderID) error {
+// CheckUntouched evaluates a condition on an inode of the partition, for an author.
+func (v *View) CheckUntouched(c Untouched, a Author) error {
 	r := new(inodeRec)
 	found, err := v.load(inodeKey(c.Inode), r)
-	if bad := c.check(valueIf(found, r), holder); err == nil && bad != nil {
+	if bad := c.check(valueIf(found, r), a); err == nil && bad != nil {
 		return bad.Err()
 	}
 	return err
@@ -81,7 +85,7 @@ func (s *state) beginCall(c *Call, others ...object.InodeID) *Result {
 		if r == nil || r.I.ID != u.Inode {
 			r = s.inode(u.Inode)
 		}
-		if bad := cmp.Or(u.check(r, s.holder), s.checkAlike(c.Alike, r)); bad != nil {
+		if bad := cmp.Or(u.check(r, s.author()), s.checkAlike(c.Alike, r)); bad != nil {
 			return bad
 		}
 	}
@@ -137,5 +141,5 @@ func (s *state) bornHeld(r *inodeRec, anchor object.InodeID) {
 	} else {
 		r.MarkedIn = anchor
 	}
-	r.Trail = trail(nil).with(trailItem{author: authorOf(s.holder), last: s.index})
+	r.Trail = trail(nil).with(trailItem{author: s.author().name(), last: s.index}, s.protocol)
 }

@@ -47,6 +47,10 @@ type Command struct {
 	Retained *Retained `cbor:"221,keyasint,omitempty"`
 	// Call, if set, says that the entry commits one step of a mount's log. Since formats.QueuedLog.
 	Call *Call `cbor:"222,keyasint,omitempty"`
+	// Mount is the mount whose request the entry serves, or 0. Unlike Holder it never changes. Since
+	// formats.Rules25, as is Flush, which is a condition.
+	Mount uint64 `cbor:"260,keyasint,omitempty"`
+	Flush *Flush `cbor:"261,keyasint,omitempty"`
 	// QueuesPlaintext queues the unencrypted files that the entry brings into another bucket. Since
 	// formats.EncryptionQueue.
 	QueuesPlaintext bool `cbor:"249,keyasint,omitempty"`

@@ -71,6 +71,7 @@ func decodeInodeRec(b []byte) (*inodeRec, error) {
 	r := new(inodeRec)
 	if commonRecordInto(b, &r.I, r) {
 		r.Hints, r.SavedAs, r.Trail = slices.Clone(r.Hints), slices.Clone(r.SavedAs), slices.Clone(r.Trail)
+		r.PermissionTrail = slices.Clone(r.PermissionTrail)
 		return r, nil
 	}
 	*r = inodeRec{}
@@ -108,6 +109,8 @@ func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
 			r.Hints = d.span(cborBytes)
 		case 18:
 			r.Trail = d.span(cborBytes)
+		case 60:
+			r.PermissionTrail = d.span(cborBytes)
 		case 130:
 			r.Unlinked = d.bool()
 		case 131:

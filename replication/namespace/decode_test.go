@@ -21,7 +21,8 @@ func encoded(t testing.TB, record any) []byte {
 // commonRecord has a distinct value in every field that commonRecordInto decodes.
 func commonRecord() inodeRec {
 	return inodeRec{Still: true, Kept: 1, Gone: 2, Linkable: true, Counted: true, Next: 3, Since: 4, InlineSince: 5, MarkedIn: 6,
-		Hints: hints{7}, Unlinked: true, Uncharged: 8, LastCopy: 9, SavedAs: hints{10}, LockCopied: true, I: object.Inode{
+		Hints: hints{7}, Trail: trail{11}, PermissionTrail: trail{12},
+		Unlinked: true, Uncharged: 8, LastCopy: 9, SavedAs: hints{10}, LockCopied: true, I: object.Inode{
 			ID: 1 << 60, Type: object.TypeSymlink, Mode: 0o644, UID: 1 << 31, GID: 24, Nlink: 23, Size: 1 << 40,
 			Atime: 1<<62 + 1, Mtime: 1<<62 + 2, Ctime: 1<<62 + 3, Btime: 1<<62 + 4, Version: 256, Change: 65536,
 			Content: object.ContentID{1, 15: 2}, Inline: true, Target: "\xff", Rdev: 5, Parent: 6, Implicit: true,

@@ -250,6 +250,7 @@ type state struct {
 	mirrored   bool
 	replaced   []object.InodeID
 	generation uint64 // of the entry
+	mount      uint64 // likewise
 }
 
 func (s *state) apply(e group.Entry) *Result {
@@ -263,7 +264,7 @@ func (s *state) apply(e group.Entry) *Result {
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
 	s.generation, s.marker, s.copied, s.writer = cmd.Generation, cmd.Unstage, 0, cmd.Writer
-	s.queuesPlaintext, s.call, s.stored = cmd.QueuesPlaintext, nil, 0
+	s.queuesPlaintext, s.call, s.stored, s.mount = cmd.QueuesPlaintext, nil, 0, cmd.Mount
 	if cmd.Token != nil && cmd.has(needsSession) && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
@@ -280,7 +281,7 @@ func (s *state) apply(e group.Entry) *Result {
 		return r
 	}
 	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen), s.retained(cmd.Retained),
-		s.refuseUndeclared(cmd), s.beginCall(cmd.Call))
+		s.refuseUndeclared(cmd), s.refuseOvertaken(cmd.Flush), s.beginCall(cmd.Call))
 	if r == nil {
 		r = s.spending(cmd.Spend, func() *Result { return commandOps.apply(s, cmd) })
 	} else if b := cmd.batch(); b.IsRun() && len(b.Steps) > 1 { // it may be about a later step

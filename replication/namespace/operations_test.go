@@ -41,8 +41,9 @@ func hasField[U any](r row[U], u *U) bool { return r.isSet(u) }
 
 func TestEveryOperationHasOneRow(t *testing.T) {
 	expectOneRow(t, commandOps.rows, hasField, "Now", "Epoch", "Token", "Named", "Counts", "Notices", "Protocol", "Holder", "Writer",
-		"Seen", "Within", "PathEpoch", "Generation", "Spend", "Retained", "QueuesPlaintext", "ChecksLinks", "Linked", "Auxiliary", "Doubt", "Call")
-	expectOneRow(t, decisionOps.rows, hasField, "Tx", "Mark", "In", "Holder")
+		"Seen", "Within", "PathEpoch", "Generation", "Spend", "Retained", "QueuesPlaintext", "ChecksLinks", "Linked", "Auxiliary", "Doubt", "Call",
+		"Mount", "Flush")
+	expectOneRow(t, decisionOps.rows, hasField, "Tx", "Mark", "In", "Holder", "Mount")
 	expectOneRow(t, stepOps.rows, hasField, "Named", "At", "Seen", "Displaced", "Reborn", "Notices", "Host", "Versions", "Call")
 	expectOneRow(t, participantOps, func(r participantRow, h *Half) bool { return r.isSet(h) }, "Step", "Call")
 }

@@ -69,8 +69,10 @@ type inodeRec struct {
 	MarkedIn object.InodeID `cbor:"16,keyasint,omitempty"`
 	// Hints are its latest names. Since formats.Mirrors.
 	Hints hints `cbor:"17,keyasint,omitempty"`
-	// Trail has its latest changes, if it was ever claimed. Since formats.QueuedLog.
+	// Trail has its latest changes. Since formats.QueuedLog.
 	Trail trail `cbor:"18,keyasint,omitempty"`
+	// PermissionTrail has those that set a regular file's mode or owner. Since formats.Rules25.
+	PermissionTrail trail `cbor:"60,keyasint,omitempty"`
 	// unrecorded is the bytes that the entry has changed, until the trail has them.
 	unrecorded Piece
 	// Unlinked means that it has no name for good, and is charged for its blocks beyond Uncharged.
@@ -176,6 +178,8 @@ type txRec struct {
 	Holder HolderID `cbor:"7,keyasint,omitzero"`
 	// Author is the holder of the Prepare, to which a trail ascribes the Finish. Since formats.QueuedLog.
 	Author HolderID `cbor:"220,keyasint,omitzero"`
+	// Mount is the Command.Mount of the Prepare, for the same purpose. Since formats.Rules25.
+	Mount uint64 `cbor:"260,keyasint,omitempty"`
 }
 
 // Half is one thing that a participant prepares. Exactly one field is set.

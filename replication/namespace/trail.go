@@ -1,14 +1,17 @@
 package namespace
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// From its first claim on, an inode keeps a trail of its changes, by which the log evaluates the
-// conditions of queued steps. All of it is since formats.QueuedLog. See fs/internal/queue/DESIGN.md.
+// An inode keeps a trail of its changes, by which the log evaluates the conditions of queued steps and of
+// flushes. The trail begins with the inode's first claim, since formats.QueuedLog, or with a regular file's
+// first change, since formats.Rules25. See "Late writes" in fs/DESIGN.md.
 
 // maxTrail bounds the items of a trail.
 const maxTrail = 8
@@ -18,12 +21,27 @@ type trail []byte
 
 // trailItem stands for some changes by one author.
 type trailItem struct {
-	author  uint64 // see authorOf
+	author  uint64 // see Author.name; 0 also stands for the changes of several
 	last    uint64 // the index of the latest
 	written Piece  // the hull of the bytes that they have changed; empty for attributes
 }
 
-// authorOf returns a holder's name in a trail. It is 0 for no holder, and for the changes of several.
+// Author is the client that an entry is for. Either field may be zero.
+type Author struct {
+	Holder HolderID
+	Mount  uint64 // as in Command
+}
+
+func (s *state) author() Author { return Author{s.holder, s.mount} }
+
+// name returns the author as a trail has it, or 0 if it is unknown.
+func (a Author) name() uint64 { return cmp.Or(a.Mount, authorOf(a.Holder)) }
+
+// made reports whether an item has only the author's changes.
+func (a Author) made(item trailItem) bool {
+	return item.author != 0 && (item.author == a.Mount || item.author == authorOf(a.Holder))
+}
+
 func authorOf(holder HolderID) uint64 { return binary.BigEndian.Uint64(holder[:]) }
 
 func (t trail) items() (items []trailItem) {
@@ -45,11 +63,13 @@ func (t trail) items() (items []trailItem) {
 }
 
 // with returns the trail after another change. An item only ever grows, so that no change is forgotten.
-func (t trail) with(next trailItem) (out trail) {
-	items := t.items()
+// Since formats.Rules25, written bytes get a later index only once they are among the oldest of a full trail.
+func (t trail) with(next trailItem, protocol uint64) (out trail) {
+	items, exact := t.items(), formats.Rules25.In(protocol)
 	n := len(items)
+	continues := n > 0 && items[n-1].author == next.author
 	switch {
-	case n > 0 && items[n-1].author == next.author && (n == maxTrail || items[n-1].written.adjoins(next.written)):
+	case continues && items[n-1].written.isEmpty(), continues && !exact && (n == maxTrail || items[n-1].written.adjoins(next.written)):
 		items[n-1] = items[n-1].merge(next)
 	case n == maxTrail:
 		i := oldestPair(items)
@@ -66,7 +86,7 @@ func (t trail) with(next trailItem) (out trail) {
 }
 
 // oldestPair returns the first item whose successor has the same author, or else 0. Merging those two turns
-// no holder's change into another's.
+// no author's change into another's.
 func oldestPair(items []trailItem) int {
 	for i := range items[1:] {
 		if items[i].author == items[i+1].author {
@@ -106,11 +126,11 @@ var wholeFile = Piece{0, object.MaxFileSize}
 // reports whether the record has to be stored.
 func (s *state) beginTrail(r *inodeRec) bool {
 	items := r.Trail.items()
-	if n := len(items); n > 0 && items[n-1].author == authorOf(s.holder) {
+	if n := len(items); n > 0 && items[n-1].author == s.author().name() {
 		return false
 	}
 	// What came before the first claim needs no item: the holder's delegation has lasted since it saw the inode.
-	r.Trail = r.Trail.with(trailItem{author: authorOf(s.holder)})
+	r.Trail = r.Trail.with(trailItem{author: s.author().name()}, s.protocol)
 	return true
 }
 
@@ -119,18 +139,33 @@ func (s *state) extendTrail(r *inodeRec, written Piece) {
 	if len(r.Trail) == 0 && s.call != nil { // or the holder's next step would take this one for another client's
 		s.beginTrail(r)
 	}
-	if len(r.Trail) > 0 {
-		r.Trail = r.Trail.with(trailItem{author: authorOf(s.holder), last: s.index, written: written})
+	if len(r.Trail) > 0 || s.takesFlushes(r) {
+		r.Trail = r.Trail.with(trailItem{author: s.author().name(), last: s.index, written: written}, s.protocol)
 	}
 }
 
-// changedByOthers reports whether anybody but a holder has changed an inode after the entry seen. With
+// notePermissions records that this entry sets an inode's mode or owner.
+func (s *state) notePermissions(r *inodeRec) {
+	if s.takesFlushes(r) {
+		r.PermissionTrail = r.PermissionTrail.with(trailItem{author: s.author().name(), last: s.index}, s.protocol)
+	}
+}
+
+// takesFlushes reports whether a later entry may have a Flush of an inode.
+func (s *state) takesFlushes(r *inodeRec) bool {
+	return formats.Rules25.In(s.protocol) && r.I.Type == object.TypeRegular && r.I.DraftOf == 0
+}
+
+// changedByOthers reports whether anybody but an author has changed an inode after the entry seen. With
 // within, only a change of those bytes counts.
-func (r *inodeRec) changedByOthers(holder HolderID, seen uint64, within *Piece) bool {
+func (r *inodeRec) changedByOthers(a Author, seen uint64, within *Piece) bool {
 	if len(r.Trail) == 0 {
 		return r.I.Change > seen
 	}
-	return slices.ContainsFunc(r.Trail.items(), func(item trailItem) bool {
-		return item.author != authorOf(holder) && item.last > seen && (within == nil || item.written.overlaps(*within))
-	})
+	return slices.ContainsFunc(r.Trail.byOthers(a, seen), func(item trailItem) bool { return within == nil || item.written.overlaps(*within) })
+}
+
+// byOthers returns the items with a change after the entry seen by anybody but an author.
+func (t trail) byOthers(a Author, seen uint64) []trailItem {
+	return slices.DeleteFunc(t.items(), func(item trailItem) bool { return a.made(item) || item.last <= seen })
 }

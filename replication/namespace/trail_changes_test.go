@@ -16,7 +16,7 @@ func TestTrailReportsEveryChangeByOthers(t *testing.T) {
 		return Piece{from, from + rapid.Int64Range(0, 4).Draw(t, "length")}
 	})
 	rapid.Check(t, func(t *rapid.T) {
-		s, r := &state{holder: holders[1]}, &inodeRec{}
+		s, r := &state{holder: holders[1], protocol: rapid.Uint64Range(24, 25).Draw(t, "protocol")}, &inodeRec{}
 		s.beginTrail(r)
 		authors := rapid.SampledFrom([][]HolderID{holders, holders[1:2]}).Draw(t, "authors")
 		var changes []trailItem
@@ -34,7 +34,7 @@ func TestTrailReportsEveryChangeByOthers(t *testing.T) {
 		want := slices.ContainsFunc(changes, func(c trailItem) bool {
 			return c.author != authorOf(holders[1]) && c.last > seen && (within == nil || c.written.overlaps(*within))
 		})
-		got := r.changedByOthers(holders[1], seen, within)
+		got := r.changedByOthers(Author{Holder: holders[1]}, seen, within)
 		if want && !got || got && len(authors) == 1 || len(r.Trail.items()) > maxTrail {
 			t.Fatalf("got %v, want %v, from %+v", got, want, r.Trail.items())
 		}

@@ -32,7 +32,7 @@ func (s *state) mark() uint64 {
 // owe records a step that must happen in another partition and cannot be refused there.
 func (s *state) owe(to object.PartitionID, d *Decide) {
 	ref := TxRef{ID: s.newTx(), Decider: to}
-	d.Holder = valueIf(s.call != nil, s.holder)
+	d.Holder, d.Mount = valueIf(s.call != nil, s.holder), valueIf(s.call != nil, s.mount)
 	s.store(txKey(keyTx, ref.ID), &txRec{Ref: ref, Debt: true, Owed: d, Began: s.now})
 	s.drive = append(s.drive, ref)
 }
@@ -57,7 +57,7 @@ func (s *state) prepare(c *Prepare) *Result {
 			return r
 		}
 	}
-	rec := &txRec{Ref: ref, Halves: c.Halves, Others: c.Others, Began: s.now}
+	rec := &txRec{Ref: ref, Halves: c.Halves, Others: c.Others, Began: s.now, Mount: s.mount}
 	if len(c.Halves) > 0 && (c.Halves[0].Step != 0 || c.Halves[0].Call != nil) {
 		rec.Holder = s.holder
 	} else if formats.QueuedLog.In(s.protocol) {
@@ -239,7 +239,9 @@ func (s *state) decide(c *Decide) *Result {
 	if bad := s.checkHeld(c); bad != nil {
 		return bad
 	}
-	s.holder = cmp.Or(c.Holder, s.holder)
+	if !c.Holder.IsZero() {
+		s.holder, s.mount = c.Holder, c.Mount
+	}
 	r := decisionOps.apply(s, c)
 	if r.Failed {
 		return r // no outcome: whoever settles it refuses it then
@@ -433,7 +435,7 @@ func (s *state) finish(c *Finish) *Result {
 		return &Result{} // finished before
 	}
 	s.drop(key)
-	s.holder = cmp.Or(rec.Holder, rec.Author) // whichever node resolves it
+	s.holder, s.mount = cmp.Or(rec.Holder, rec.Author), rec.Mount // whichever node resolves it
 	for i := range rec.Halves {
 		h := &rec.Halves[i]
 		s.finishHalf(h, &Finish{Tx: c.Tx, Committed: c.Committed && int64(h.Step) <= c.Steps})

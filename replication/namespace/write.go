@@ -93,10 +93,14 @@ func (s *state) splice(c *Splice) *Result {
 			return bad
 		}
 	}
-	if c.Truncate || (c.Grow && end > r.I.Size) {
+	grows := c.Grow && end > r.I.Size
+	if c.Truncate || grows {
 		r.I.Size = end
 	}
 	s.written(r, c.replaced(off, end))
+	if grows && r.unrecorded.isEmpty() && s.takesFlushes(r) { // it moves the next append
+		r.unrecorded = Piece{end - 1, end}
+	}
 	if c.ETag != "" && off == 0 && c.Length == r.I.Size {
 		r.I.ETagValue = c.ETag
 	} else if continues && r.I.Inline && r.I.Blocks == r.I.Size {
@@ -462,6 +466,9 @@ func (s *state) applyAttr(r *inodeRec, c *SetAttr) {
 			*dst = *src
 		}
 	}
+	if c.Mode != nil || c.UID != nil || c.GID != nil {
+		s.notePermissions(r)
+	}
 	if c.Mode != nil {
 		r.I.Chmod(*c.Mode)
 	}
@@ -549,6 +556,9 @@ func (s *state) setXattr(c *SetXattr) *Result {
 		} else {
 			r.I.Xattrs[c.Name] = c.Value
 		}
+	}
+	if c.Name == object.XattrACL {
+		s.notePermissions(r)
 	}
 	s.changed(r)
 	return &Result{Inode: &r.I}

@@ -105,6 +105,8 @@ func verdictOfFault(k object.Kind) verdict {
 		return verdict{409, "start a new session, and reread the data that the old session's locks protected: other clients may have changed it"}
 	case object.KindDeadlock:
 		return verdict{409, "release the locks that other clients are waiting for, then try again"}
+	case object.KindOvertaken:
+		return verdict{409, "read the file again: another client has changed it"}
 	case object.KindNoLocks:
 		return verdict{409, "lock larger ranges, or release some locks on this file"}
 	default:

@@ -89,8 +89,11 @@ type Step struct {
 	Append       bool     `json:"append,omitempty"`
 	Truncate     bool     `json:"truncate,omitempty"`
 	SourceOffset int64    `json:"source_offset,omitempty"`
-	Size         int      `json:"size,omitempty"` // of Content
-	Content      []byte   `json:"-"`
+	// Tail is the offset of a queued append on which the step builds. No other client may have changed the file
+	// from there on. It needs Claimed.Tails.
+	Tail    *int64 `json:"tail,omitempty"`
+	Size    int    `json:"size,omitempty"` // of Content
+	Content []byte `json:"-"`
 }
 
 // Log is a sequence of steps, in any partitions.
@@ -139,6 +142,8 @@ type Claimed struct {
 	Dirs []GrantedClaim `json:"dirs"`
 	// LowSpace says that the disks are low, so that nothing may be queued.
 	LowSpace bool `json:"low_space,omitempty"`
+	// Tails says that every node takes a Step.Tail, since the cluster's upgrade is finished.
+	Tails bool `json:"tails,omitempty"`
 }
 
 // GrantedClaim is the outcome of a WantedClaim.

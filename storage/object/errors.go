@@ -53,6 +53,7 @@ const (
 	KindSessionEnded                // the client's session was ended: its locks are lost, its changes refused
 	KindDeadlock                    // to wait for this lock would be to wait for ever (EDEADLK)
 	KindNoLocks                     // no more locks are possible on this file (ENOLCK)
+	KindOvertaken                   // another client has changed what a mount's flush would replace
 	kindCount
 )
 
@@ -62,7 +63,7 @@ var kindNames = [kindCount]string{
 	"PreconditionFailed", "NotModified", "RangeNotSatisfiable", "DigestMismatch", "IncompleteBody", "Corrupt",
 	"Unavailable", "Timeout", "Canceled", "Conflict", "Stale", "TooManyLinks", "Loop", "CrossDevice",
 	"NotSupported", "Busy", "VersionMismatch", "BucketNotFound", "BucketAlreadyExists", "NoAttribute", "Overload",
-	"SessionEnded", "Deadlock", "NoLocks",
+	"SessionEnded", "Deadlock", "NoLocks", "Overtaken",
 }
 
 // String is the kind's name on the wire.

@@ -75,7 +75,7 @@ func notForHolder(ctx context.Context) context.Context {
 // likeFor returns ctx with the holder of another context, if that is ForHolder.
 func likeFor(ctx, other context.Context) context.Context {
 	if named, ok := other.Value(holderKey{}).(namedHolder); ok && other.Value(forHolderKey{}) != nil {
-		return context.WithValue(WithHolderOf(ctx, named.id, named.user), forHolderKey{}, other.Value(forHolderKey{}))
+		return context.WithValue(WithHolderOf(WithMount(ctx, mountOf(other)), named.id, named.user), forHolderKey{}, other.Value(forHolderKey{}))
 	}
 	return ctx
 }
@@ -97,4 +97,21 @@ func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
 		return namespace.HolderID{}
 	}
 	return co.BindHolder(named.id, named.user)
+}
+
+type mountKey struct{}
+
+// WithMount says that the entries that are proposed with ctx serve a mount. See namespace.Command.Mount.
+func WithMount(ctx context.Context, mount uint64) context.Context {
+	return context.WithValue(ctx, mountKey{}, mount)
+}
+
+func mountOf(ctx context.Context) uint64 {
+	mount, _ := ctx.Value(mountKey{}).(uint64)
+	return mount
+}
+
+// Author returns the holder and the mount of ctx.
+func (co *Coordinator) Author(ctx context.Context) namespace.Author {
+	return namespace.Author{Holder: co.Holder(ctx), Mount: mountOf(ctx)}
 }

@@ -20,6 +20,8 @@ type Mutation struct {
 	// Call, if set, is the step of a mount's log that the change applies alone. Its deciding entry and its
 	// participants carry it.
 	Call *namespace.Call
+	// Flush, if set, is the condition of the change.
+	Flush *namespace.Flush
 	// SameInodes says that every attempt names the same inodes, rather than resolving a path to them.
 	SameInodes bool
 	// Notices are the webhook events that this entry adds to the outbox.
@@ -106,7 +108,7 @@ func (m Mutation) isRetry() bool { return m.Token.Retry && !m.Token.Session.IsZe
 // stamp makes cmd the entry that commits m.
 func (m Mutation) stamp(cmd *namespace.Command) *namespace.Command {
 	cmd.Token, cmd.Within, cmd.Epoch = m.LogToken(), m.Authorized(), earliest(cmd.Epoch, m.via.Epoch)
-	cmd.Epoch, cmd.Call = earliest(cmd.Epoch, m.assumed.condition()), m.Call
+	cmd.Epoch, cmd.Call, cmd.Flush = earliest(cmd.Epoch, m.assumed.condition()), m.Call, m.Flush
 	if cmd.Writer, cmd.Retained = m.Writer, m.Retained; m.Notices != nil && cmd.Names() {
 		cmd.Notices = m.Notices
 	}

@@ -59,6 +59,10 @@ func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) er
 	if i := slices.IndexFunc(ruleChanges[:], co.Cluster.Uses); i >= 0 {
 		c.Protocol = ruleChanges[i].Protocol()
 	}
+	c.Mount = mountOf(ctx)
+	if !formats.Rules25.In(c.Protocol) {
+		c.Mount, c.Flush = 0, nil
+	}
 	return nil
 }
 

@@ -31,7 +31,7 @@ func (s *Service) claim(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	out := api.Claimed{Dirs: make([]api.GrantedClaim, len(in.Dirs))}
+	out := api.Claimed{Dirs: make([]api.GrantedClaim, len(in.Dirs)), Tails: s.Node.TakesTails()}
 	wanted := make([]replication.WantedClaim, len(in.Dirs)) // a zero one gets nothing
 	for i, w := range in.Dirs {
 		parts, forbidden := writable.divide(w.Parts)

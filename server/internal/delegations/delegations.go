@@ -24,6 +24,7 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	ApplyLog(ctx context.Context, l replication.QueuedLog) (replication.QueuedApplied, error)
+	TakesTails() bool
 	Claim(ctx context.Context, wanted []replication.WantedClaim) ([]replication.GrantedClaim, error)
 	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, reserved bool, _ error)
 	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)

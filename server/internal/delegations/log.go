@@ -144,7 +144,7 @@ func stepOf(in *api.Step) (out replication.QueuedStep, err error) {
 	out = replication.QueuedStep{Op: stepOps[in.Op], Seq: in.Seq, At: in.At, Ctime: in.Ctime,
 		Dir: object.InodeID(in.Dir), Name: string(in.Name), NewDir: object.InodeID(in.NewDir), NewName: string(in.NewName),
 		Part: object.InodeID(in.Part), Inode: object.InodeID(in.Inode), Seen: in.Seen, Over: object.InodeID(in.Over), OverSeen: in.OverSeen,
-		Source: object.InodeID(in.Source), SourceSeen: in.SourceSeen, SourceOffset: in.SourceOffset,
+		Source: object.InodeID(in.Source), SourceSeen: in.SourceSeen, SourceOffset: in.SourceOffset, Tail: in.Tail,
 		Value: in.Value, Append: in.Append, Truncate: in.Truncate, Content: in.Content}
 	switch {
 	case out.Op == 0:

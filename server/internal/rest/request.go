@@ -118,6 +118,9 @@ func Mutation(c *gin.Context) (context.Context, replication.Conditions, error) {
 	if err == nil {
 		ctx, err = withGrant(ctx, c, t.Session)
 	}
+	if err == nil {
+		ctx, err = withMount(ctx, c)
+	}
 	if err != nil {
 		return nil, cond, err
 	}

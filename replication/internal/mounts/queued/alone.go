@@ -17,7 +17,7 @@ import (
 // applyAlone applies one step, and returns the result that is stored for its token.
 func (svc *Service) applyAlone(ctx context.Context, mut txn.Mutation, s *Step) (*namespace.Result, error) {
 	alone := mut
-	alone.Call = s.call(svc.Cluster.Now())
+	alone.Call = svc.call(s)
 	if s.Op == OpRename || s.Op == OpUnlink { // the partition of their files may take no part
 		if err := svc.checkUntouched(ctx, alone.Call.Untouched...); err != nil {
 			return nil, err
@@ -42,7 +42,7 @@ func (svc *Service) applyAlone(ctx context.Context, mut txn.Mutation, s *Step) (
 
 func (svc *Service) checkUntouched(ctx context.Context, conditions ...namespace.Untouched) error {
 	for _, c := range conditions {
-		err := svc.Coord.InView(ctx, c.Inode.Partition(), func(v *namespace.View) error { return v.CheckUntouched(c, svc.Coord.Holder(ctx)) })
+		err := svc.Coord.InView(ctx, c.Inode.Partition(), func(v *namespace.View) error { return v.CheckUntouched(c, svc.Coord.Author(ctx)) })
 		if err != nil {
 			return err
 		}

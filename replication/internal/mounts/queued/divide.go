@@ -163,7 +163,7 @@ func (r *request) readSmallCopy(ctx context.Context, reader *reader, s *Step) {
 	}
 	v := reader.views[s.Source.Partition()]
 	content, err := v.Inline(s.Source)
-	if err == nil && end <= int64(len(content)) && v.CheckUntouched(s.sourceUntouched(), r.Coord.Holder(ctx)) == nil {
+	if err == nil && end <= int64(len(content)) && v.CheckUntouched(s.sourceUntouched(), r.Coord.Author(ctx)) == nil {
 		s.Op, s.Content = OpWrite, append([]byte(nil), content[s.SourceOffset:end]...)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
@@ -50,6 +51,7 @@ type Step struct {
 	Ranges           []types.Range
 	Append, Truncate bool
 	SourceOffset     int64
+	Tail             *int64
 	Content          []byte
 }
 
@@ -132,6 +134,8 @@ func (s *Step) check() error {
 		return invalid("a step sets no content type and no metadata")
 	case a.Size != nil && (s.Op != OpSetAttr && s.Op != OpWrite || len(s.Ranges) > 0):
 		return invalid("only a step without ranges sets the size: truncate at the end of the range instead")
+	case s.Tail != nil && (*s.Tail < 0 || s.Op == OpCreate || !s.changesContent()):
+		return invalid("only a step that changes a file's content has a tail, which is an offset")
 	case (s.Op == OpSetXattr || s.Op == OpRemoveXattr) && (s.Name == "" || len(s.Name) > object.MaxName):
 		return invalid("an attribute name must have 1 to %d bytes", object.MaxName)
 	case len(s.Value) > object.MaxXattrValue || len(s.Content) > MaxStepBytes:
@@ -190,8 +194,8 @@ func ifNear(at int64, now time.Time) int64 {
 }
 
 // call returns the step's times, and its conditions on the inodes that it changes.
-func (s *Step) call(now time.Time) *namespace.Call {
-	c := &namespace.Call{At: s.At, Ctime: ifNear(s.At, now)}
+func (svc *Service) call(s *Step) *namespace.Call {
+	c := &namespace.Call{At: s.At, Ctime: ifNear(s.At, svc.Cluster.Now())}
 	untouched := func(bytes *[2]int64) {
 		c.Untouched = append(c.Untouched, namespace.Untouched{Inode: s.Inode, Seen: s.Seen, Bytes: bytes})
 	}
@@ -212,6 +216,12 @@ func (s *Step) call(now time.Time) *namespace.Call {
 			untouched(&[2]int64{r.Offset, r.Offset + r.Length})
 		}
 	}
+	if a := s.Attr; (s.Op == OpWrite || s.Op == OpCopy) && (a.Mode != nil || a.UID != nil || a.GID != nil) && len(c.Untouched) > 0 {
+		c.Untouched[0].Permissions = svc.Cluster.Uses(formats.Rules25)
+	}
+	if s.Tail != nil {
+		untouched(&[2]int64{*s.Tail, object.MaxFileSize})
+	}
 	if s.Op == OpRename && s.Over != 0 {
 		c.Untouched = append(c.Untouched, namespace.Untouched{Inode: s.Over, Seen: s.OverSeen})
 	}
@@ -231,7 +241,7 @@ func (s *Step) fitsRun() bool {
 // planned returns a valid step as one of a run. unbound is for namespace.DelegatedPut.
 func (svc *Service) planned(s *Step, unbound namespace.HolderID) (p pipeline.Step) {
 	now, a := svc.Cluster.Now(), s.Attr
-	call, named := s.call(now), &namespace.Named{Dir: s.Dir, Name: s.Name, Inode: s.Inode}
+	call, named := svc.call(s), &namespace.Named{Dir: s.Dir, Name: s.Name, Inode: s.Inode}
 	attr := &namespace.SetAttr{Inode: s.Inode, Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime}
 	switch {
 	case !s.fitsRun():

@@ -94,6 +94,7 @@ func (a *attempt) publish(ctx context.Context, mut txn.Mutation, c *namespace.Pu
 			return nil, object.Errorf(object.KindConflict, "the draft changed while it was being published: publish it again")
 		}
 		reached, a.partial = r.Offset, append(a.partial, r.Inode.Version)
+		mut.Flush = nil // a refusal would leave a part of the draft
 		if mut.Retained != nil {
 			mut.Retained = namespace.RetainedAs(r.Inode)
 		}
