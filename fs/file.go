@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -53,7 +54,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	w.Uncache = w.Appended && !h.direct
 	change := content.Write{Off: int64(in.Offset), Data: data, Append: w.Appended, Mapped: mapped, Admit: w.Admit}
 	if !mapped { // a page has no caller
-		change.KillSuid = r.killsSuid(in.WriteFlags & fuse.WRITE_KILL_SUIDGID)
+		change.KillSuid, change.User = r.killsSuid(in.WriteFlags&fuse.WRITE_KILL_SUIDGID), op.UserWithID(in.Uid)
 	}
 	written, err := f.client.Write(r, h.Handle, change)
 	if written.ModeChanged {

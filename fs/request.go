@@ -181,6 +181,9 @@ func (r *request) uid() uint32 {
 	return r.caller.Uid
 }
 
+// User is for op.UserOf.
+func (r *request) User() op.User { return op.UserWithID(r.uid()) }
+
 // IsRoot implements op.Caller. FUSE does not pass on capabilities.
 func (r *request) IsRoot() bool { return r.uid() == 0 }
 

@@ -336,11 +336,11 @@ func TestTruncationIsNotRepeated(t *testing.T) {
 	}
 	cluster.SetBefore(nil)
 	ctx := context.WithValue(t.Context(), elsewhere{}, true)
-	if _, _, err := cluster.Write(ctx, ino, 2, strings.NewReader("other"), api.WriteOptions{}); err != nil {
+	if _, _, err := cluster.Write(ctx, ino, 12, strings.NewReader("other"), api.WriteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	ok(t, f.Sync())
-	if got, want := content(t, cluster, "log"), "01otABerCD"+strings.Repeat("\x00", 20); !strings.HasPrefix(got, "01ot") || len(got) != len(want) {
+	if got, want := content(t, cluster, "log"), "01\x00\x00AB\x00\x00CD\x00\x00other"+strings.Repeat("\x00", 13); got != want {
 		t.Fatalf("%q", got)
 	}
 }

@@ -164,6 +164,8 @@ const (
 	DraftPublished      Probe = "a draft was published"
 	Spilled             Probe = "a mount spilled into a draft"
 	FlushRetried        Probe = "a failed flush was kept for a retry"
+	FlushOvertook       Probe = "a flush in contact replaced another client's change"
+	LateWriteRefused    Probe = "a late write was refused"
 	EventGap            Probe = "a mount handled a gap in its events"
 	ImageInstalled      Probe = "a replica installed an image"
 	Resigned            Probe = "a faulty node resigned"
@@ -196,7 +198,8 @@ var Probes = []Probe{
 	TransactionSwept, PathEpochRetry, Redirected, ShareRefilled, StepCompleted, WriterFrozen,
 	ThawedByTimeout, WideSnapshot, RenameAbandoned, ListingRepeated, RecallTimedOut, ClaimInGrace,
 	LeaseLapsed, LeaseExpired, ReferenceParked, SessionUnsure, SessionConfirmed, LocksLost, QueuedCallRefused, BatchTailKept,
-	DraftPublished, Spilled, FlushRetried, EventGap, ImageInstalled, Resigned, ChunkQuarantined,
+	DraftPublished, Spilled, FlushRetried, FlushOvertook, LateWriteRefused, EventGap, ImageInstalled, Resigned,
+	ChunkQuarantined,
 	DiskFailed, PackCompacted, ChunkChangedDisk, ChunkRepaired, DegradedRead, OrphanRemoved, StagedDropped,
 	IdleSessionEnded, ExtentsConsolidated, QuotaRefused, GrantsRecalled, SharesRecalled,
 	GrantLapsed, PointResumed, PointDropped, PointRolledBack, FollowedPromoted, NodeShed,

@@ -181,7 +181,7 @@ func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.In
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	if a.Size != nil && (h == nil || h.File.State().Stored.Size > *a.Size) {
-		if err := c.Pipeline.CheckSuccess(); err != nil {
+		if err := c.admitTruncation(ctx, ino, *a.Size, h != nil); err != nil {
 			return nil, err
 		}
 	}
@@ -245,6 +245,9 @@ func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr,
 	}
 	if n = c.view(n); replaces {
 		c.Files.Reverted.Remove(ino)
+	}
+	if a.Size != nil && *a.Size == 0 {
+		c.Pipeline.Losses.ReportReplaced(ino)
 	}
 	return n, nil
 }

@@ -6,6 +6,8 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -152,7 +154,11 @@ func New(t Target, o Options) *Client {
 	c.Inodes.Remember(t.Root.ID) // frontends reference it without a lookup, and never forget it
 
 	debt := new(credit.Account)
-	ctx, quit := context.WithCancel(api.WithGrant(credit.With(context.Background(), debt), secret))
+	id := sha256.Sum256([]byte(secret))
+	identified := func(ctx context.Context) context.Context {
+		return api.WithMount(api.WithGrant(credit.With(ctx, debt), secret), binary.BigEndian.Uint64(id[:]))
+	}
+	ctx, quit := context.WithCancel(identified(context.Background()))
 	if c.Inodes.PathHints = isRestricted(t.User); c.Inodes.PathHints {
 		ctx = api.WithTickets(api.WithWays(ctx, c.Inodes.Hints), c.ticketOf)
 	}
@@ -170,7 +176,7 @@ func New(t Target, o Options) *Client {
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
 	})
 	c.beforeFence = func(ctx context.Context) context.Context {
-		return sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.GateBeforeFence())
+		return sendgate.With(identified(ctx), c.session.GateBeforeFence())
 	}
 	c.Pipeline = pipeline.New(pipeline.Options{
 		Backend: b, Delegated: changes, Cache: c.Cache, Arena: c.Arena, Calls: c.Calls, Writeback: o.Writeback, ReserveFile: c.space.ReserveFile,
@@ -186,11 +192,11 @@ func New(t Target, o Options) *Client {
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
 	c.references = session.NewReferences(referenceBackend{releaser{b}, c.Pipeline, t.User, c.openFile}, o.Log)
 	buffers := (o.MemoryBytes - c.Arena.LimitHeadroom(o.MemoryBytes/8)) / 2 // for writes, and again for reads
-	c.Files = content.NewTable(c.Inodes, c.references, c.Arena, c.Calls, buffers)
+	c.Files = content.NewTable(c.Inodes, c.references, c.Arena, c.Calls, &c.Pipeline.Losses, buffers)
 	c.Files.Reverted.OnAdd = c.reportReverted
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, PathOf: c.lastPath, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		TokenLife: c.opts.TokenLife})
+		TokenLife: c.opts.TokenLife, LocksRange: func(fl *content.File) bool { return c.locks.LocksRange(fl) }})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(buffers), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,

@@ -94,12 +94,18 @@ func (c *Client) Unlink(caller context.Context, at object.Spot) error {
 	if err := c.protectOpenFile(ctx, at); err != nil {
 		return err
 	}
+	ends, err := c.admitRemoval(ctx, at)
+	if err != nil {
+		return err
+	}
 	undo, stamp := c.Events.Announce(at, true), c.Cache.Stamp()
-	parent, err := c.Pipeline.Unlink(deciding(ctx), at)
+	parent, err := c.Pipeline.Unlink(deciding(ctx), at, ends.ID)
 	c.space.NoteFreed()
 	c.Cache.Invalidate(metacache.Listings, metacache.FileAttrs)
 	if c.cacheParent(parent, stamp); err != nil {
 		undo()
+	} else if ends.ID != 0 {
+		c.Writer.NoteRemoved(&ends)
 	}
 	return err
 }
@@ -141,12 +147,19 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if err := c.protectOpenFile(ctx, to); err != nil {
 		return err
 	}
+	var ends object.Inode
+	if !f.NoReplace && !f.Exchange {
+		var err error
+		if ends, err = c.admitRemoval(ctx, to); err != nil {
+			return err
+		}
+	}
 	adds := c.addsToListing(ctx, to)
 	undoFrom, undoTo := c.Events.Announce(from, !f.Exchange && !f.Whiteout), c.Events.Announce(to, false)
 	if c.Inodes.PathHints {
 		c.Inodes.BeginRename(from, to, f.Exchange)
 	}
-	merged, err := c.Pipeline.Rename(deciding(ctx), from, to, f, func() error {
+	merged, err := c.Pipeline.Rename(deciding(ctx), from, to, f, ends.ID, func() error {
 		if c.Files.Reverted.Empty() {
 			return nil
 		}
@@ -162,6 +175,9 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if err == nil {
 		if c.Inodes.Rename(from, to, f.Exchange); adds {
 			c.dirs.additions.add(to)
+		}
+		if ends.ID != 0 {
+			c.Writer.NoteRemoved(&ends)
 		}
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -61,7 +62,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 	defer done()
 	n, truncates := o.Inode, o.Flags&syscall.O_TRUNC != 0
 	if truncates && n.Size > 0 {
-		if err := c.Pipeline.CheckSuccess(); err != nil {
+		if err := c.Pipeline.CheckSuccess(queue.Destroyer{User: op.UserOf(ctx), File: n.ID}); err != nil {
 			return nil, err
 		}
 	}
@@ -74,6 +75,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 	c.Events.CoverOpen(n, o.stamp)
 	if c.Cache.Put(n, o.stamp); h.Writable {
 		c.Cache.PutXattrs(n, o.stamp, true) // for aclAsMode
+		h.SetUser(op.UserOf(ctx))
 	}
 	if truncates {
 		c.Writer.Empty(h.File, killSuid)
@@ -102,7 +104,8 @@ func (c *Client) Create(caller context.Context, at object.Spot, node api.NewNode
 	if err != nil {
 		return nil, Entry{}, err
 	}
-	return c.openNew(n, stamp, flags), c.reference(at, n, stamp, true), nil
+	c.Pipeline.Losses.ReportRecreated(at)
+	return c.openNew(ctx, n, stamp, flags), c.reference(at, n, stamp, true), nil
 }
 
 // Tmpfile creates and opens an unnamed regular file. It can be linked unless flags has O_EXCL.
@@ -117,11 +120,12 @@ func (c *Client) Tmpfile(caller context.Context, dir object.InodeID, node api.Ne
 	}
 	c.Events.NoteOwn(n)
 	defer c.references.MarkRegistered(n.ID)
-	return c.openNew(n, stamp, flags), c.reference(object.Spot{Dir: dir}, n, stamp, true), nil
+	return c.openNew(ctx, n, stamp, flags), c.reference(object.Spot{Dir: dir}, n, stamp, true), nil
 }
 
-func (c *Client) openNew(n *object.Inode, stamp metacache.Stamp, flags uint32) *Handle {
+func (c *Client) openNew(ctx context.Context, n *object.Inode, stamp metacache.Stamp, flags uint32) *Handle {
 	h := c.reader.Open(n, nil, writes(flags))
+	h.SetUser(op.UserOf(ctx))
 	c.Events.CoverOpen(n, stamp)
 	c.Inodes.KeepPages(n.ID, n.Version)
 	return h

@@ -40,7 +40,7 @@ func (c *Client) Sync(caller context.Context, who op.Caller, h *Handle) error {
 	if object.IsKind(err, object.KindCanceled) {
 		return err
 	}
-	return cmp.Or(c.reportLostCalls(caller, h.File.ID, h.File.View().Ctime, &h.CallsSeen), err)
+	return errors.Join(err, c.reportLostCalls(caller, h.File.ID, h.File.View().Ctime, &h.CallsSeen))
 }
 
 // SyncDir makes a directory durable. It needs only the queued calls: all other names are durable when

@@ -36,9 +36,7 @@ func (w *Writer) Allocate(caller context.Context, who op.Caller, h *Handle, a Al
 		err = w.checkAllocation(caller, fl, length)
 		off, length = off+length, 0 // only the size changes
 	case fl.State().Stored.Size > off:
-		ctx, done := w.Ops.Begin(caller)
-		err = w.Pipeline.AwaitSuccess(ctx)
-		done()
+		err = w.awaitSuccess(caller, fl)
 	}
 	if err != nil {
 		return err
@@ -86,6 +84,11 @@ func (w *Writer) Copy(caller context.Context, who op.Caller, src *Handle, srcOff
 	}
 	if err := w.Flush(ctx, dst.File); err != nil {
 		return 0, err
+	}
+	if off < dst.File.View().Size && w.MayRefuseDestruction() {
+		if err := w.awaitSuccess(caller, dst.File); err != nil {
+			return 0, err
+		}
 	}
 	if queued, err := w.queueCopy(caller, dst.File, c); err != nil {
 		return 0, err

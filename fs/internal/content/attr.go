@@ -18,7 +18,13 @@ import (
 func (w *Writer) Stat(ctx context.Context, fl *File) *object.Inode {
 	fl.mu.Lock()
 	unflushed := fl.isDirty() && !fl.defersFlush()
-	if fl.mu.Unlock(); !unflushed {
+	fl.mu.Unlock()
+	defer func() {
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		fl.moved = object.MaxFileSize
+	}()
+	if !unflushed {
 		return nil
 	}
 	if _ = w.Flush(ctx, fl); fl.IsInherited() {

@@ -16,6 +16,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -25,25 +27,29 @@ import (
 // Table has the files that are open or have unsent changes. It is safe for concurrent use.
 type Table struct {
 	Reverted RevertedFiles
+	// OnDrop, if not nil, learns under a file's lock that it loses content, and whether that needs a report. It
+	// serves tests.
+	OnDrop func(file object.InodeID, cause error, unreported bool)
 
 	inodes     *inodes.Table
 	references *session.References
 	memory     *membuf.Limiter // for dirty and flushing layers
 	dropped    droppedFiles
+	losses     *queue.Losses
+	overdue    overdueFiles
 	journal    *journal.Journal
 	arena      *arena.Arena
 	calls      *calls.Table
 
-	mu      sync.Mutex // guards the maps; taken before File.mu
-	byID    map[object.InodeID]*File
-	overdue map[*File]uint64 // counts the closes that have left a file overdue
+	mu   sync.Mutex // guards byID; taken before File.mu
+	byID map[object.InodeID]*File
 }
 
 // NewTable returns an empty table, whose files buffer up to a number of bytes in a. It shares t's journal.
-func NewTable(t *inodes.Table, refs *session.References, a *arena.Arena, c *calls.Table, memory int64) *Table {
+func NewTable(t *inodes.Table, refs *session.References, a *arena.Arena, c *calls.Table, losses *queue.Losses, memory int64) *Table {
 	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory), journal: t.Journal, arena: a, calls: c, dropped: droppedFiles{journal: t.Journal},
 		Reverted: RevertedFiles{journal: t.Journal, records: map[object.InodeID]journal.Record{}},
-		byID:     map[object.InodeID]*File{}, overdue: map[*File]uint64{}}
+		byID:     map[object.InodeID]*File{}, losses: losses, overdue: overdueFiles{byFile: map[*File]*delay{}}}
 }
 
 // File is the state of an inode that is open or has unsent changes. It follows the inode through
@@ -65,7 +71,7 @@ type File struct {
 	waitingSince   atomic.Pointer[time.Time] // since when FlushMapped has had no success
 	inherited      atomic.Bool               // see Writer.Complete
 	journal        *journal.Journal
-	reverted       *RevertedFiles
+	table          *Table
 
 	mu   fileMutex // guards the fields below; never held during a request
 	base *object.Inode
@@ -79,7 +85,6 @@ type File struct {
 	unclosed   int      // writers with no descriptor closed yet, whose close will flush
 	reported   reporter // of an error since the last write
 	mapped     bool     // written through a mapping
-	overdue    bool     // as in Table.overdue
 	store      *dirty.Store
 	dirty      *dirty.Layer
 	changes    uint64       // counts those made to dirty
@@ -98,8 +103,15 @@ type File struct {
 	lossesSynced uint64 // losses that SyncFiles has reported
 	// staleMappings is nonzero while mapped pages may have been written under locks that are lost.
 	staleMappings int
-	closeRefused  bool // the latest close of a writer has returned the refusal of all that is unsent
-	replacing     bool // it was reverted, and the truncation that has ended that may be unsent
+	closeRefused  bool      // the latest close of a writer has returned the refusal of all that is unsent
+	replacing     bool      // it had lost content, and the truncation that has ended that may be unsent
+	removed       bool      // a program has removed its last name
+	users         []op.User // who have made the unsent changes
+
+	lateness
+	overdue      *delay    // nil unless it is
+	syncFailedAt time.Time // when a close or an fsync last did
+	refusal      error     // of the latest flush, if that has a verdict
 
 	suidKiller suidKiller
 
@@ -122,9 +134,10 @@ type Handle struct {
 	prefetch   *readahead.Reader
 
 	// These are guarded by File.mu too.
-	record   journal.Record
-	saved    journal.Handle
-	released bool
+	record              journal.Record
+	saved               journal.Handle
+	user                op.User // who has opened it, if it is Writable
+	releasing, released bool
 }
 
 // MarkLost fails all further use of the handle.
@@ -174,6 +187,9 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 	if len(fl.handles) == 1 && fl.isDirty() && flushErr == nil {
 		return nil, false
 	}
+	if len(fl.handles) == 1 {
+		fl.beforeDrop(flushErr)
+	}
 	if h.Writable {
 		fl.writers--
 	}
@@ -184,7 +200,6 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 		return nil, true
 	}
 	t.references.Remove(fl.ID)
-	fl.beforeDrop(flushErr)
 	switch {
 	case fl.reported == byFsync:
 	case fl.isDirty():
@@ -206,7 +221,7 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 		fl.flushing.Forget()
 	}
 	delete(t.byID, fl.ID)
-	delete(t.overdue, fl)
+	fl.catchUp()
 	t.inodes.Close(fl.ID, lost != nil)
 	return lost, true
 }
@@ -290,6 +305,15 @@ func (fl *File) ctime() int64 {
 		ctime = max(ctime, fl.flushing.Ctime)
 	}
 	return ctime
+}
+
+// noteClean forgets what has described the unsent changes. The caller holds fl.mu.
+func (fl *File) noteClean() {
+	fl.catchUp()
+	fl.users, fl.refusal = fl.users[:0], nil
+	if fl.base == nil || !fl.base.Queued {
+		fl.tail = object.MaxFileSize
+	}
 }
 
 // isDirty reports whether there is anything to send. The caller holds fl.mu.

@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -15,7 +16,7 @@ import (
 
 // dirtyFile returns the only handle of a file with an unsent chmod.
 func dirtyFile() (*Writer, *Handle) {
-	w := &Writer{WriterOptions: WriterOptions{Files: NewTable(inodes.New(), session.NewReferences(nil, nil), arena.New(nil), calls.New(nil), 1<<20)}}
+	w := &Writer{WriterOptions: WriterOptions{Files: NewTable(inodes.New(), session.NewReferences(nil, nil), arena.New(nil), calls.New(nil), new(queue.Losses), 1<<20)}}
 	h := w.Files.open(&object.Inode{ID: 42, Version: 1, Change: 1, Size: 100}, true, func(*File) *readahead.Reader { return nil })
 	h.File.dirty.SetAttr(api.SetAttr{Mode: new(uint32(0o640))}, 1)
 	return w, h

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
@@ -39,6 +40,8 @@ type WriterOptions struct {
 	AppendDelay, OverwriteDelay time.Duration
 	// TokenLife is how long the cluster is trusted to know an idempotency token.
 	TokenLife time.Duration
+	// LocksRange reports whether a program holds a write lock on a part of a file.
+	LocksRange func(*File) bool
 }
 
 // Writer buffers changes to files and flushes them. It is safe for concurrent use.
@@ -58,12 +61,14 @@ type Writer struct {
 	relieved context.Context
 	relieve  context.CancelFunc
 
+	contact       contact
 	warnedOfCrowd sync.Once
 }
 
 // NewWriter returns a Writer. Call Run.
 func NewWriter(o WriterOptions) *Writer {
 	w := &Writer{WriterOptions: o, began: time.Now(), sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
+	w.contact.heard = o.Session.Now()
 	w.bodyLimit.Store(simhook.Size(simhook.RequestBytes, int64(dirty.PieceSize)))
 	return w
 }
@@ -133,6 +138,7 @@ func (w *Writer) flush(ctx context.Context, fl *File) error {
 
 // begin returns the file's job in flight, or else starts one. It returns nil if nothing is dirty.
 func (w *Writer) begin(fl *File) (job *flushJob, ours bool) {
+	w.noticeLapse()
 	fl.mu.Lock()
 	switch {
 	case fl.inFlight != nil || !fl.isDirty():
@@ -237,9 +243,10 @@ func (w *Writer) launch(fl *File, l *dirty.Layer, job *flushJob) *flushJob {
 // newSender puts a job in flight, and returns the sender that must finish it. The caller holds fl.mu.
 func (w *Writer) newSender(fl *File, l *dirty.Layer, job *flushJob) *sender {
 	job.done = make(chan struct{})
-	fl.flushing, fl.inFlight = l, job
+	fl.flushing, fl.inFlight, fl.flushingSeen = l, job, fl.seen
 	w.jobs.Add(1)
-	return &sender{w: w, fl: fl, layer: l, job: job, base: fl.base, sent: make([]bool, len(l.Extents))}
+	return &sender{w: w, fl: fl, layer: l, job: job, base: fl.base, sent: make([]bool, len(l.Extents)),
+		changes: fl.changes, heard: w.Session.Now()}
 }
 
 // flush queues or sends the layer, and finishes the job.
@@ -257,6 +264,10 @@ func (s *sender) flush() {
 	if object.IsKind(job.err, object.KindStale) && job.copy == nil && fl.currentDraft() != nil {
 		// The draft is gone, and the rest of the change is meaningless without it.
 		w.DropChanges(fl, job.err, isWritable)
+	}
+	if object.IsKind(job.err, object.KindOvertaken) {
+		simhook.Reach(simhook.LateWriteRefused)
+		w.DropChanges(fl, job.err, func(*Handle) bool { return false })
 	}
 	w.finish(fl, s, job)
 }
@@ -276,8 +287,16 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 	default:
 		sent, freed = s.layer.Bytes, fl.dropFlushing(s)
 	}
-	if job.err == nil {
-		fl.waitingSince.Store(nil)
+	fl.refusal = nil
+	switch {
+	case job.err == nil:
+		if fl.waitingSince.Store(nil); !job.spill && (!job.resolve || s.all) && s.changes >= fl.lateChanges {
+			fl.catchUp()
+		}
+	case cluster.LacksVerdict(job.err):
+		fl.markLate()
+	case !job.canceled:
+		fl.refusal = job.err
 	}
 	job.more = job.err == nil && w.killSuidAgain(fl) && !job.spill
 	if job.spill && job.err == nil {
@@ -287,7 +306,8 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 		}
 	}
 	if s.lost != nil {
-		fl.reverted.Add(fl.ID, s.lost)
+		w.Files.Reverted.Add(fl.ID, s.lost)
+		fl.noteDropped(s.lost)
 		fl.recordLoss(s.lost)
 	}
 	fl.replacing = fl.replacing && fl.isDirty()
@@ -304,6 +324,8 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 	}
 	if job.err != nil {
 		w.failures.Add(1)
+	}
+	if job.err != nil && again {
 		simhook.Reach(simhook.FlushRetried)
 		w.Log.Warn("a flush failed; the mount keeps the changes and retries", "inode", fl.ID, "path", w.PathOf(fl.ID), "error", job.err)
 	}
@@ -334,6 +356,9 @@ func (fl *File) requeue(s *sender) (freed int64) {
 	if s.grown {
 		l.Grow = 0
 	}
+	if fl.dirty.Empty() || fl.flushingSeen < fl.seen {
+		fl.seen = fl.flushingSeen
+	}
 	l.Merge(fl.dirty)
 	fl.dirty, fl.dirtyAt = l, time.Now()
 	return before - fl.dirty.Memory
@@ -342,13 +367,14 @@ func (fl *File) requeue(s *sender) (freed int64) {
 // Run flushes changes once they reach their delay, so that other clients see a file that stays
 // open.
 func (w *Writer) Run() {
-	tick := time.NewTicker(max(min(w.AppendDelay, w.OverwriteDelay)/4, 10*time.Millisecond))
+	tick := time.NewTicker(max(min(w.AppendDelay, w.OverwriteDelay, lapse)/4, 10*time.Millisecond))
 	defer tick.Stop()
 	for {
 		select {
 		case <-w.Ops.Context.Done():
 			return
 		case now := <-tick.C:
+			w.noticeLapse()
 			for _, fl := range w.Files.All() {
 				fl.mu.Lock()
 				delay := w.AppendDelay

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -29,7 +30,7 @@ func (m *fileMutex) Unlock() {
 
 // newFile adds a file with some inherited changes, or nil.
 func (t *Table) newFile(ino object.InodeID, c *dirty.Changes) *File {
-	fl := &File{ID: ino, journal: t.journal, reverted: &t.Reverted}
+	fl := &File{ID: ino, journal: t.journal, table: t, lateness: lateness{tail: object.MaxFileSize, moved: object.MaxFileSize}}
 	if fl.mu.file = fl; c != nil {
 		fl.store, fl.dirty, fl.flushing, fl.draft, fl.dirtyAt = c.Store, c.Top, c.Flushing, c.Draft, c.Since
 	} else {
@@ -44,6 +45,9 @@ func (t *Table) newFile(ino object.InodeID, c *dirty.Changes) *File {
 
 // save brings the records of the file and its changes up to date, all at once. The caller holds fl.mu.
 func (fl *File) save() {
+	if !fl.isDirty() {
+		fl.noteClean()
+	}
 	draft := fl.draft
 	if len(fl.handles) == 0 {
 		fl.store.Tx.Remove(&fl.record)
@@ -59,7 +63,14 @@ func (fl *File) saveState() {
 	v := journal.File{ID: fl.ID, Size: n.Size, Mode: n.Mode, UID: n.UID, GID: n.GID, Version: n.Version, Ticket: fl.Ticket.Load(),
 		Mapped: fl.mapped, Reported: uint8(fl.reported), Lost: fl.saved.Lost,
 		Losses: fl.losses, LossesAtOpen: fl.lossesAtOpen, LossesSeen: fl.lossesSeen, LossesSynced: fl.lossesSynced,
-		ReserveIn: fl.reserveIn, Granted: fl.granted, Uncovered: fl.uncovered, Overdue: fl.overdue, Replacing: fl.replacing}
+		ReserveIn: fl.reserveIn, Granted: fl.granted, Uncovered: fl.uncovered, Overdue: fl.overdue != nil, Replacing: fl.replacing,
+		Seen: fl.seen, User: uint32(fl.soleUser()), Late: fl.late}
+	if fl.flushing != nil {
+		v.Seen = fl.flushingSeen
+	}
+	if !fl.isDirty() { // they mean nothing, and need no record
+		v.Seen, v.User = fl.saved.Seen, fl.saved.User
+	}
 	if v != fl.saved {
 		v.Lost = journal.ErrorOf(fl.lost)
 		fl.saved = v
@@ -84,7 +95,7 @@ func (h *Handle) Save() {
 // save brings the handle's record up to date. The caller holds File.mu.
 func (h *Handle) save() {
 	v := journal.Handle{ID: h.ID, File: h.File.ID, Writable: h.Writable, Unclosed: h.unclosed, Lost: h.lost.Load(), LostData: h.lostData.Load(),
-		LossesSeen: h.lossesSeen, CallsSeen: h.CallsSeen.Load()}
+		LossesSeen: h.lossesSeen, CallsSeen: h.CallsSeen.Load(), User: uint32(h.user)}
 	if v != h.saved && !h.released {
 		h.saved = v
 		h.File.journal.Put(&h.record, &h.saved)
@@ -113,7 +124,7 @@ func (r *Reader) Inherit(resume cluster.ResumeFunc, crashed bool) map[uint64]*Ha
 	}
 	byFile, handles := map[object.InodeID][]*Handle{}, map[uint64]*Handle{}
 	for record, v := range journal.Inherited[journal.Handle](t.journal) {
-		h := &Handle{ID: v.ID, Writable: v.Writable, unclosed: v.Unclosed, lossesSeen: v.LossesSeen, record: record, saved: v}
+		h := &Handle{ID: v.ID, Writable: v.Writable, unclosed: v.Unclosed, lossesSeen: v.LossesSeen, user: op.User(v.User), record: record, saved: v}
 		h.CallsSeen.Store(v.CallsSeen)
 		h.lost.Store(v.Lost)
 		h.lostData.Store(v.LostData)
@@ -158,15 +169,19 @@ func (r *Reader) inheritFile(record journal.Record, v journal.File, handles []*H
 	fl.base = &object.Inode{ID: v.ID, Type: object.TypeRegular, Nlink: 1, Size: v.Size, Mode: v.Mode, UID: v.UID, GID: v.GID, Version: v.Version}
 	fl.record, fl.saved, fl.mapped, fl.reported = record, v, v.Mapped, min(reporter(v.Reported), byFsync)
 	fl.losses, fl.lossesAtOpen, fl.lossesSeen, fl.lossesSynced, fl.lost = v.Losses, v.LossesAtOpen, v.LossesSeen, v.LossesSynced, v.Lost.Err()
-	fl.reserveIn, fl.granted, fl.uncovered, fl.overdue, fl.replacing = v.ReserveIn, v.Granted, v.Uncovered, v.Overdue, v.Replacing
+	fl.reserveIn, fl.granted, fl.uncovered, fl.replacing = v.ReserveIn, v.Granted, v.Uncovered, v.Replacing
+	fl.changes = 1 // the dirty layer's, which come after those of an inherited sender
+	fl.seen, fl.flushingSeen, fl.users = v.Seen, v.Seen, []op.User{op.User(v.User)}
 	fl.Ticket.Store(v.Ticket)
 	fl.inherited.Store(true)
 	for _, h := range handles {
 		h.File, h.prefetch = fl, readahead.NewReader(r.Budget, fileSource{r, fl})
 		fl.add(h)
 	}
-	if fl.overdue {
-		t.overdue[fl]++
+	if v.Overdue {
+		fl.beginOverdue()
+	} else if w := r.writer; v.Late || time.Since(fl.dirtyAt)-lapse > max(w.AppendDelay, w.OverwriteDelay) { // the worker was stopped
+		fl.markLate()
 	}
 	if t.memory.Release(-fl.dirty.Memory); fl.flushing == nil {
 		return fl

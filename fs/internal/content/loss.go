@@ -112,6 +112,16 @@ func (fl *File) AcceptMapped() {
 	fl.staleMappings--
 }
 
+// dropPage follows the refusal of a page of a shared mapping.
+func (w *Writer) dropPage(fl *File, why error) {
+	w.Files.Reverted.Add(fl.ID, why)
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.noteDropped(why) {
+		w.Files.NoteLoss(why)
+	}
+}
+
 // FailCreate fails an open file whose queued create is lost.
 func (w *Writer) FailCreate(fl *File, why error) {
 	w.DropChanges(fl, why, isWritable)

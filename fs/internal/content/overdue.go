@@ -4,6 +4,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
@@ -12,8 +14,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A file is overdue if a close has returned without its changes, although the cluster has not refused
-// them. See "Closing in an outage" in fs/DESIGN.md.
+// A file is overdue if a close or an fsync has failed, until the changes that it had then are stored or
+// dropped. See "Closing in an outage" and "Behind a loss" in fs/DESIGN.md.
 
 // deliverRetry is the first pause between two attempts to deliver a file. Some attempts fail at once, as
 // with a revoked key, so the pause doubles up to maxDeliverRetry.
@@ -45,22 +47,66 @@ func (t *Table) Unflushed() (files []object.InodeID) {
 	return files
 }
 
-// noteOverdue records a close that has failed.
-func (t *Table) noteOverdue(fl *File, err error) {
-	if cluster.LacksVerdict(err) {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if t.byID[fl.ID] == fl {
-			t.overdue[fl]++
-			fl.setOverdue(true)
-		}
-	}
+// delay is one period in which a file is overdue.
+type delay struct {
+	order uint64 // by its start
+	ended context.Context
+	end   context.CancelFunc
 }
 
-func (fl *File) setOverdue(overdue bool) {
+// overdueFiles is the set of those files. It is safe for concurrent use, and its lock is taken after File.mu.
+type overdueFiles struct {
+	nonempty atomic.Bool // spares each removal and each flush the lock
+
+	mu     sync.Mutex
+	last   uint64
+	byFile map[*File]*delay
+}
+
+func (o *overdueFiles) all() map[*File]*delay {
+	if !o.nonempty.Load() {
+		return nil
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return maps.Clone(o.byFile)
+}
+
+// noteFailedSync follows a close or an fsync that returns an error.
+func (fl *File) noteFailedSync() {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	fl.overdue = overdue
+	fl.syncFailedAt = time.Now()
+	fl.beginOverdue()
+}
+
+// beginOverdue makes what is unsent overdue, and with that late. The caller holds fl.mu.
+func (fl *File) beginOverdue() {
+	if fl.markLate(); !fl.late || fl.overdue != nil || fl.removed || len(fl.handles) == 0 {
+		return
+	}
+	o := &fl.table.overdue
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.last++
+	fl.overdue = &delay{order: o.last}
+	fl.overdue.ended, fl.overdue.end = context.WithCancel(context.Background())
+	o.byFile[fl] = fl.overdue
+	o.nonempty.Store(true)
+}
+
+// endOverdue is the inverse of beginOverdue. A loss must be recorded before. The caller holds fl.mu.
+func (fl *File) endOverdue() {
+	if fl.overdue == nil {
+		return
+	}
+	o := &fl.table.overdue
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	fl.overdue.end()
+	fl.overdue = nil
+	delete(o.byFile, fl)
+	o.nonempty.Store(len(o.byFile) > 0)
 }
 
 // DeliverOverdue returns once the cluster has stored or refused the changes of all overdue files.
@@ -73,26 +119,20 @@ func (w *Writer) AwaitOverdue(caller context.Context) error {
 	return w.eachOverdue(func(fl *File) error { return w.Await(caller, fl) })
 }
 
-// eachOverdue flushes the overdue files. It returns no refusals, which their closes could not have
-// prevented either.
+// eachOverdue flushes the overdue files that the cluster has not refused. It returns no refusals, which their
+// closes could not have prevented either.
 func (w *Writer) eachOverdue(flush func(*File) error) error {
-	t := w.Files
-	t.mu.Lock()
-	if len(t.overdue) == 0 {
-		t.mu.Unlock()
+	files := slices.DeleteFunc(slices.Collect(maps.Keys(w.Files.overdue.all())), func(fl *File) bool {
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		return fl.refusal != nil
+	})
+	if len(files) == 0 {
 		return nil
 	}
-	closes := maps.Clone(t.overdue)
-	t.mu.Unlock()
-	return op.Parallel(maxSending, slices.Collect(maps.Keys(closes)), func(fl *File) error {
+	return op.Parallel(maxSending, files, func(fl *File) error {
 		if err := flush(fl); cluster.LacksVerdict(err) {
 			return err
-		}
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if t.overdue[fl] == closes[fl] { // otherwise another close has failed since
-			delete(t.overdue, fl)
-			fl.setOverdue(false)
 		}
 		return nil
 	})

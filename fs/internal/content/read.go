@@ -52,6 +52,9 @@ func (r *Reader) Open(n *object.Inode, whole []byte, write bool) *Handle {
 		h.CallsSeen.Store(lost)
 		h.Save()
 	}
+	if write && n.Queued && n.Size > 0 {
+		h.File.noteQueuedAppend(r.Pipeline.AppendOffset(n.ID))
+	}
 	h.prefetch.Seed(whole, n.Version, r.Cache.TTL())
 	return h
 }

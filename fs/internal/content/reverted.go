@@ -92,17 +92,21 @@ func (r *RevertedFiles) noteSize() {
 func (fl *File) beforeDrop(cause error) {
 	changesContent := fl.draft != nil || fl.dirty.ChangesContent() || fl.flushing != nil && fl.flushing.ChangesContent()
 	refusedAtClose := fl.closeRefused && fl.unclosed == 0 && fl.reported != byNoCall
+	if changesContent {
+		fl.noteDropped(cause)
+	}
 	if changesContent && (!refusedAtClose || fl.replacing) {
-		fl.reverted.Add(fl.ID, cause)
+		fl.table.Reverted.Add(fl.ID, cause)
 	}
 }
 
 // truncate sets the file's size in its dirty layer l. The caller holds fl.mu.
 func (fl *File) truncate(l *dirty.Layer, size, now int64) {
 	l.Truncate(size, now)
-	if size == 0 && fl.reverted.Check(fl.ID) != nil {
+	if t := fl.table; size == 0 && (t.Reverted.Check(fl.ID) != nil || t.losses.HasContentOf(fl.ID)) {
 		fl.replacing = true
 		fl.save() // a successor must find either the truncation or the reverted file
-		fl.reverted.Remove(fl.ID)
+		t.Reverted.Remove(fl.ID)
+		t.losses.ReportReplaced(fl.ID)
 	}
 }

@@ -36,6 +36,11 @@ type sender struct {
 	pending   *indeterminate
 	// beforeFence says that a crashed worker has sent the layer. The fence of that worker waits for pending.
 	beforeFence bool
+	changes     uint64 // File.changes when it began
+	// File.mu guards these. heard is when it began or last got a response, by the session's clock.
+	heard     time.Duration
+	refreshes int         // see maxRefreshes
+	guarded   []api.Range // of its condition; nil until it needs them
 	// The latest publication only ends the draft. Parallel requests clear this.
 	discarding atomic.Bool
 }
@@ -120,7 +125,7 @@ func (s *sender) newToken(ctx context.Context) (context.Context, cluster.Kept, e
 	if s.job.canceled {
 		return nil, nil, session.ErrLocksLost
 	}
-	ctx, token := s.w.Pipeline.Keep(ctx)
+	ctx, token := s.w.Pipeline.Keep(s.withCondition(ctx))
 	return ctx, token, nil
 }
 
@@ -209,7 +214,7 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	}
 	s.applyResult(n, from)
 	if at != e.Off {
-		s.w.Events.DistrustPages(s.fl.ID) // another client appended too
+		s.noteMoved(e.Off)
 	}
 	return err
 }
@@ -299,7 +304,8 @@ func (s *sender) applyResult(n *object.Inode, from uint64) {
 		s.w.Space.NoteFreed()
 	}
 	s.fl.update(n)
-	s.fl.draft = nil // while a draft exists, only its publication modifies the file
+	s.fl.flushingSeen = max(s.fl.flushingSeen, n.Change) // the condition has held until then
+	s.fl.draft = nil                                     // while a draft exists, only its publication modifies the file
 	if s.base.Change <= n.Change {
 		s.base = n
 	}

@@ -137,7 +137,7 @@ func (s *sender) run() error {
 	if err := s.complete(); err != nil {
 		return err
 	}
-	if err := s.awaitSteps(); err != nil {
+	if err := s.awaitEarlier(); err != nil {
 		return err
 	}
 	if err := s.punchHoles(); err != nil {

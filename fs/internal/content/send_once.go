@@ -39,6 +39,11 @@ var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster can n
 
 // sendOnce sends such a request. If the outcome is unknown it keeps the token for resolve.
 func (s *sender) sendOnce(does effect, send func(ctx context.Context) error) error {
+	return s.conditionally(func() error { return s.tryOnce(does, send) })
+}
+
+// tryOnce is sendOnce with one token.
+func (s *sender) tryOnce(does effect, send func(ctx context.Context) error) error {
 	ctx, end := s.w.Ops.Background()
 	defer end()
 	ctx, token, err := s.newToken(ctx)
@@ -49,7 +54,7 @@ func (s *sender) sendOnce(does effect, send func(ctx context.Context) error) err
 	s.saveProgress()
 	err = send(ctx)
 	// Evaluated at apply time, so it covers earlier attempts too.
-	refused := object.IsKind(err, object.KindPrecondition)
+	refused := object.IsKind(err, object.KindPrecondition) || object.IsKind(err, object.KindOvertaken)
 	if err == nil || refused || !cluster.OutcomeUnknown(err) && !token.Unheard() {
 		s.conclude(err == nil)
 	} else if cluster.IsOutage(err) && !token.Unheard() {
@@ -62,6 +67,16 @@ func (s *sender) sendOnce(does effect, send func(ctx context.Context) error) err
 // since. A successor asks for its outcome, unless this worker has given up on that. It reports whether some
 // attempt got no response.
 func (s *sender) sendRecorded(does effect, send func(ctx context.Context) error) (unanswered bool, err error) {
+	err = s.conditionally(func() error {
+		unheard, err := s.tryRecorded(does, send)
+		unanswered = unanswered || unheard
+		return err
+	})
+	return unanswered, err
+}
+
+// tryRecorded is sendRecorded with one token.
+func (s *sender) tryRecorded(does effect, send func(ctx context.Context) error) (unanswered bool, err error) {
 	ctx, end := s.w.Ops.Background()
 	defer end()
 	ctx, token, err := s.newToken(ctx)
@@ -101,7 +116,7 @@ func (s *sender) resolve() error {
 	if s.beforeFence {
 		ctx = sendgate.With(ctx, s.w.Session.GateBeforeFence())
 	}
-	n, _, happened, err := p.token.Settle(ctx, s.fl.ID)
+	n, at, happened, err := p.token.Settle(ctx, s.fl.ID)
 	// A refusal must not keep the whole mount from its fence. The cluster then forgets the outcome.
 	if err != nil && (!s.beforeFence || cluster.LacksVerdict(err) || ctx.Err() != nil) {
 		return err
@@ -118,8 +133,10 @@ func (s *sender) resolve() error {
 	if happened {
 		s.applyResult(n, 0)
 	}
-	if s.conclude(happened); happened && !p.part.Empty() {
-		s.w.Events.DistrustPages(s.fl.ID) // another client may have appended first
+	if s.conclude(happened); happened && !p.part.Empty() && at != p.part.From {
+		s.noteMoved(p.part.From)
+	} else if happened && !p.part.Empty() {
+		s.w.Events.DistrustPages(s.fl.ID)
 	}
 	return nil
 }
@@ -165,7 +182,7 @@ func (s *sender) saveProgress() {
 func (w *Writer) inheritSender(fl *File, resume cluster.ResumeFunc) *sender {
 	v := fl.flushing.Progress()
 	s := &sender{w: w, fl: fl, layer: fl.flushing, base: fl.base, sent: make([]bool, len(fl.flushing.Extents)),
-		punched: v.Punched, cutDone: v.Cut, grown: v.Grown, all: v.All}
+		heard: w.Session.Now(), punched: v.Punched, cutDone: v.Cut, grown: v.Grown, all: v.All}
 	for i := range v.Extents {
 		s.sent[i] = true
 	}

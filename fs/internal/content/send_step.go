@@ -2,6 +2,7 @@ package content
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
@@ -47,20 +48,21 @@ func asStep(l *dirty.Layer) (f pipeline.Flush, ok bool) {
 }
 
 // mayQueue reports whether the file's changes may be queued, and under the grant of which bucket. They may
-// not if the cluster's verdict on their space is still needed, or if an fsync waits only for them.
+// not if the cluster's verdict on their space is still needed, or if an fsync waits only for them. Nor may
+// late ones, since a step's condition is on what the mount sees when it is queued.
 func (w *Writer) mayQueue(fl *File) (reservedIn object.InodeID, ok bool) {
 	if !w.Pipeline.Writeback || fl.IsInherited() || fl.syncs.Load() > 0 && w.Pipeline.IsIdle() {
 		return 0, false
 	}
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	return fl.reserveIn, fl.draft == nil && !fl.uncovered && !fl.unbuffered && (fl.reserveIn == 0 || fl.granted)
+	return fl.reserveIn, !fl.late && len(fl.users) < 2 && fl.draft == nil && !fl.uncovered && !fl.unbuffered && (fl.reserveIn == 0 || fl.granted)
 }
 
 // queue queues the layer, and reports false if that has to be sent instead. atOnce is as in pipeline.Flush.
 func (s *sender) queue(atOnce bool) (bool, error) {
 	reservedIn, may := s.w.mayQueue(s.fl)
-	if !may || s.job.spill || atOnce && s.layer.Bytes > maxInline {
+	if !may || s.job.spill || atOnce && s.layer.Bytes > maxInline || s.w.Files.overdue.nonempty.Load() && s.destroys() {
 		return false, nil
 	}
 	f, ok := asStep(s.layer)
@@ -68,10 +70,14 @@ func (s *sender) queue(atOnce bool) (bool, error) {
 		return false, nil
 	}
 	f.ReservedIn, f.AtOnce = reservedIn, atOnce
+	s.fl.mu.Lock()
+	f.User = s.fl.soleUser()
+	s.fl.mu.Unlock()
 	f.IsCanceled = func() bool {
+		late := s.isLate()
 		s.fl.mu.Lock()
 		defer s.fl.mu.Unlock()
-		return s.job.canceled
+		return late || s.job.canceled
 	}
 	ctx, done := s.w.Ops.Background()
 	defer done()
@@ -83,6 +89,9 @@ func (s *sender) queue(atOnce bool) (bool, error) {
 	s.w.Inodes.NoteFlush(flushed.Inode, s.layer.Ctime)
 	if s.w.noteQueued(s.fl, flushed); f.Append && flushed.FormerSize != f.Ranges[0].Offset {
 		s.w.Events.DistrustPages(s.fl.ID) // another client appended too
+	}
+	if f.Append {
+		s.fl.noteQueuedAppend(f.Ranges[0].Offset)
 	}
 	return true, nil
 }
@@ -99,19 +108,26 @@ func (w *Writer) noteQueued(fl *File, flushed *pipeline.Flushed) {
 	fl.Update(n)
 }
 
-// awaitSteps must precede the requests of a layer. One that destroys data needs the earlier steps to have
-// succeeded, and the conditions need the real version.
-func (s *sender) awaitSteps() (err error) {
-	if !s.w.Pipeline.Writeback {
+// awaitEarlier must precede the requests of a layer. One that destroys data needs its users' earlier changes to
+// have succeeded, and the conditions need the real version.
+func (s *sender) awaitEarlier() (err error) {
+	if !s.w.Pipeline.Writeback && !s.w.MayRefuseDestruction() {
 		return nil
 	}
 	ctx, done := s.w.Ops.Background()
 	defer done()
-	if s.destroys() {
-		err = s.w.Pipeline.AwaitSuccess(ctx)
-	} else {
-		err = s.w.Pipeline.AwaitFile(ctx, s.fl.ID)
+	s.fl.mu.Lock()
+	users, replacing := slices.Clone(s.fl.users), s.fl.replacing
+	s.fl.mu.Unlock()
+	if replacing || !s.destroys() {
+		users = nil
 	}
+	for _, user := range users {
+		if err := s.w.awaitSuccessOf(ctx, s.fl, user); err != nil {
+			return err
+		}
+	}
+	err = s.w.Pipeline.AwaitFile(ctx, s.fl.ID)
 	s.fl.mu.Lock()
 	defer s.fl.mu.Unlock()
 	s.base = s.fl.base

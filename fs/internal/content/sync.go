@@ -58,7 +58,6 @@ func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
 	// this works on a copy of lossesSeen.
 	err := w.commit(caller, who, h.File, &seen, byClose)
 	if err != nil {
-		w.Files.noteOverdue(h.File, err)
 		h.File.noteFailedClose(changes, err)
 	}
 	return err
@@ -104,6 +103,9 @@ func (w *Writer) commit(caller context.Context, who op.Caller, fl *File, seen *u
 	if err == nil && call == byFsync {
 		err = w.Pipeline.Drain(ctx)
 		err = cmp.Or(w.takeLoss(ctx, fl, seen), err) // one of its steps may have failed meanwhile
+	}
+	if err != nil {
+		fl.noteFailedSync()
 	}
 	if err != nil && ctx.Err() == nil {
 		fl.noteReported(who, call)
@@ -181,6 +183,9 @@ func (fl *File) noteReported(who op.Caller, call reporter) {
 func (w *Writer) Release(h *Handle, unlock func()) {
 	h.prefetch.Drop()
 	h.noteClose()
+	h.File.mu.Lock()
+	h.releasing = true
+	h.File.mu.Unlock()
 	var err error
 	if h.Writable && h.File.needsReleaseFlush() {
 		err = w.Deliver(h.File)

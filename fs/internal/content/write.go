@@ -1,6 +1,7 @@
 package content
 
 import (
+	"cmp"
 	"context"
 	"syscall"
 	"time"
@@ -29,6 +30,8 @@ type Write struct {
 	Call calls.ID
 	// KillSuid is the writer if that may not keep the file's setuid and setgid bits, or nil.
 	KillSuid op.Caller
+	// User is the writer. If that is unknown, it is taken to be the user who has opened the handle.
+	User op.User
 	// Admit, if not nil, is called in one step with the write, so that no read or write of the file
 	// comes between them. It gets the file's size, and returns a part of the write to skip.
 	Admit func(size int64) (skip dirty.Span)
@@ -50,7 +53,7 @@ type Written struct {
 func (w *Writer) Write(caller context.Context, h *Handle, in Write) (Written, error) {
 	out, err := w.write(caller, h, in)
 	if err != nil && in.Mapped { // programs have seen the page, and the frontend does not send it again
-		w.Files.Reverted.Add(h.File.ID, err)
+		w.dropPage(h.File, err)
 	}
 	return out, err
 }
@@ -107,7 +110,14 @@ func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written
 	case out.Off > object.MaxFileSize-length:
 		return out, syscall.EFBIG
 	}
+	user := cmp.Or(in.User, h.user)
+	if !in.Append && !in.Mapped {
+		if err := w.checkOverwrite(fl, in.Off, user); err != nil {
+			return out, err
+		}
+	}
 	clean := !fl.isDirty()
+	fl.noteUser(user)
 	out.ModeChanged = in.KillSuid != nil && w.killSuid(fl, in.KillSuid)
 	fl.mapped, fl.reported = fl.mapped || in.Mapped, byNoCall
 	out.AfterClose = in.Mapped && fl.unclosed == 0
@@ -173,6 +183,9 @@ func (w *Writer) changeLocked(fl *File, do func(l *dirty.Layer, now int64)) *obj
 	if len(fl.handles) == 0 {
 		return nil
 	}
+	if len(fl.users) == 0 {
+		fl.noteOpeners()
+	}
 	w.Files.memory.Release(-fl.change(do))
 	return fl.view()
 }
@@ -182,7 +195,7 @@ func (w *Writer) changeLocked(fl *File, do func(l *dirty.Layer, now int64)) *obj
 func (fl *File) change(do func(l *dirty.Layer, now int64)) (grown int64) {
 	l, now := fl.dirty, time.Now()
 	if l.Empty() {
-		fl.dirtyAt = now
+		fl.dirtyAt, fl.seen = now, fl.committedChange()
 	}
 	fl.changes++
 	fl.closeRefused = false
@@ -213,8 +226,20 @@ func (fl *File) appendOffset() int64 {
 
 // admit waits until mayChange holds, and returns with fl.mu held. It flushes the appends in the
 // way, and blocks new ones meanwhile so that it makes progress. If they fail or are lost, in any
-// flush, or if caller ends, it returns an error without the lock.
+// flush, or if caller ends, it returns an error without the lock. So it does if checkMoved fails.
 func (w *Writer) admit(caller context.Context, fl *File, to int64, appended bool) error {
+	if err := w.awaitAppends(caller, fl, to, appended); err != nil || appended {
+		return err
+	}
+	err := fl.checkMoved(to)
+	if err != nil {
+		fl.mu.Unlock()
+	}
+	return err
+}
+
+// awaitAppends is admit without checkMoved.
+func (w *Writer) awaitAppends(caller context.Context, fl *File, to int64, appended bool) error {
 	if fl.mu.Lock(); fl.mayChange(to, appended) {
 		return nil
 	}

@@ -96,6 +96,11 @@ type File struct {
 	LossesSynced                           uint64
 	ReserveIn                              object.InodeID
 	Granted, Uncovered, Overdue, Replacing bool
+
+	// These describe its unsent changes. User is an op.User.
+	Seen uint64
+	User uint32
+	Late bool
 }
 
 func (*File) kind() kind { return kindFile }
@@ -109,6 +114,9 @@ func (v *File) fields(c *codec) {
 	v.Lost.fields(c)
 	number(c, &v.LossesSynced, (*uint64)(&v.ReserveIn))
 	c.flags(&v.Granted, &v.Uncovered, &v.Overdue, &v.Replacing)
+	number(c, &v.Seen)
+	number(c, &v.User)
+	c.flags(&v.Late)
 }
 
 // Reverted is a file whose accepted changes the mount has dropped.
@@ -146,12 +154,14 @@ type Handle struct {
 	File                               object.InodeID
 	Writable, Unclosed, Lost, LostData bool
 	LossesSeen, CallsSeen              uint64
+	User                               uint32 // an op.User
 }
 
 func (*Handle) kind() kind { return kindHandle }
 func (v *Handle) fields(c *codec) {
 	number(c, &v.ID, (*uint64)(&v.File), &v.LossesSeen, &v.CallsSeen)
 	c.flags(&v.Writable, &v.Unclosed, &v.Lost, &v.LostData)
+	number(c, &v.User)
 }
 
 // Listing has the positions at which an open directory can be expected to continue.
@@ -246,6 +256,10 @@ type LostCall struct {
 	Time              int64 // when it failed
 	FileSeen, DirSeen bool  // an fsync of its file, and of its directory, has reported it
 	Reported          bool  // some fsync has
+
+	User     uint32 // the op.User whose call it was
+	Content  bool   // it was to create Inode, or to change its content
+	Withheld bool   // it was undone because of an earlier loss
 }
 
 func (*LostCall) kind() kind { return kindLostCall }
@@ -254,6 +268,8 @@ func (v *LostCall) fields(c *codec) {
 	spotFields(&v.At, c)
 	number(c, &v.Time)
 	c.flags(&v.Made, &v.Cause, &v.FileSeen, &v.DirSeen, &v.Reported) // release 0.4.0 uses the next flag
+	number(c, &v.User)
+	c.flags(&v.Content, &v.Withheld)
 }
 
 // Losses says whether an unreported LostCall was forgotten.

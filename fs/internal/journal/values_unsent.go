@@ -184,6 +184,9 @@ type Step struct {
 
 	// InBatch says that a worker of 0.5.0 has queued it for a batch, which Open refuses.
 	InBatch bool
+
+	User uint32 // an op.User
+	Tail *int64
 }
 
 func (*Step) kind() kind { return kindStep }
@@ -199,6 +202,10 @@ func (v *Step) fields(c *codec) {
 	if number(c, &v.Type); v.Type != 0 {
 		number(c, &v.Mode, &v.UID, &v.GID, &v.Rdev, &v.Umasked)
 		c.text(&v.Target)
+	}
+	if !v.InBatch { // other fields follow then
+		number(c, &v.User)
+		optional(c, &v.Tail)
 	}
 }
 

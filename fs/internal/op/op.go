@@ -79,7 +79,7 @@ func (r *Runner) parent() context.Context {
 
 // Begin returns the context of one operation, and the function that ends it. The context expires at
 // Timeout, which begins again whenever the user's rate refuses a request. It is canceled with caller,
-// whose values it does not have. An operation that begins within another is a part of that one. Any
+// whose values it does not have, but for UserOf. An operation that begins within another is a part of that one. Any
 // other first waits for the user's rate limit.
 func (r *Runner) Begin(caller context.Context) (context.Context, func()) {
 	outer, nested := caller.(*operation)
@@ -194,6 +194,9 @@ func (o *operation) Err() error {
 
 // Value also leads package context to the armed context, for its cause and to attach children.
 func (o *operation) Value(key any) any {
+	if key == (userKey{}) {
+		return UserOf(o.caller)
+	}
 	if a := o.armed.Load(); a != nil {
 		return a.Value(key)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -39,7 +40,11 @@ func (p *Pipeline) SetAttr(ctx context.Context, ino object.InodeID, a api.SetAtt
 	if n, err := p.queueSetAttr(ctx, ino, a); n != nil || err != nil {
 		return n, err
 	}
-	return p.SendAttr(ctx, Op{Inode: ino, Destroys: a.Size != nil}, a)
+	o := Op{Inode: ino, Destroys: a.Size != nil}
+	if o.Destroys && *a.Size == 0 {
+		o.Ends = ino
+	}
+	return p.SendAttr(ctx, o, a)
 }
 
 // SendAttr is SetAttr for a change that must not be queued.
@@ -104,12 +109,12 @@ func (p *Pipeline) Link(ctx context.Context, ino object.InodeID, at object.Spot)
 	return n, err
 }
 
-// Unlink removes a file's name. parent is the directory afterwards, or nil.
-func (p *Pipeline) Unlink(ctx context.Context, at object.Spot) (parent *object.Inode, err error) {
+// Unlink removes a file's name. ends is as in Op. parent is the directory afterwards, or nil.
+func (p *Pipeline) Unlink(ctx context.Context, at object.Spot, ends object.InodeID) (parent *object.Inode, err error) {
 	if parent, err = p.queueUnlink(ctx, at); parent != nil || err != nil {
 		return parent, err
 	}
-	err = p.do(ctx, Op{Names: []object.Spot{at}, Destroys: true}, func(ctx context.Context, change *metacache.Change) error {
+	err = p.do(ctx, Op{Names: []object.Spot{at}, Destroys: true, Ends: ends}, func(ctx context.Context, change *metacache.Change) error {
 		err := p.decideChange(ctx, request{Unlink: true}.at(at), func(ctx context.Context) (err error) {
 			parent, err = p.Backend.Remove(ctx, at.Dir, at.Name)
 			return err
@@ -125,7 +130,7 @@ func (p *Pipeline) Rmdir(ctx context.Context, at object.Spot) error {
 	if queued, err := p.queueRmdir(ctx, at); queued || err != nil {
 		return err
 	}
-	if _, err := p.awaitNames(ctx, at); err != nil {
+	if _, err := p.awaitNames(ctx, 0, at); err != nil {
 		return err
 	}
 	return p.do(ctx, Op{Names: []object.Spot{at}}, func(ctx context.Context, change *metacache.Change) error {
@@ -135,8 +140,8 @@ func (p *Pipeline) Rmdir(ctx context.Context, at object.Spot) error {
 }
 
 // awaitNames is AwaitSuccess, but returns a refusal that concerns none of the names separately.
-func (p *Pipeline) awaitNames(ctx context.Context, names ...object.Spot) (refusal, err error) {
-	err = p.AwaitSuccess(ctx)
+func (p *Pipeline) awaitNames(ctx context.Context, ends object.InodeID, names ...object.Spot) (refusal, err error) {
+	err = p.AwaitSuccess(ctx, queue.Destroyer{User: op.UserOf(ctx), File: ends})
 	if errors.Is(err, queue.ErrAfterRefusal) && !slices.ContainsFunc(names, p.Losses.Concerns) {
 		return err, nil
 	}
@@ -145,8 +150,8 @@ func (p *Pipeline) awaitNames(ctx context.Context, names ...object.Spot) (refusa
 
 // Rename moves a name. After a refusal it replaces nothing. merged means that the file's queued
 // create has the new name instead, so that the cluster never has the old one. Unless it is queued, it calls
-// check once the earlier steps have ended, since they may have lost a file's content.
-func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.RenameFlags, check func() error) (merged bool, _ error) {
+// check once the earlier steps have ended, since they may have lost a file's content. ends is as in Op.
+func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.RenameFlags, ends object.InodeID, check func() error) (merged bool, _ error) {
 	if queued, merged, err := p.queueRename(ctx, from, to, f); queued || err != nil {
 		return merged, err
 	}
@@ -154,7 +159,7 @@ func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.Renam
 	if f.Exchange {
 		moved = append(moved, to)
 	}
-	refusal, err := p.awaitNames(ctx, moved...)
+	refusal, err := p.awaitNames(ctx, ends, moved...)
 	if err == nil && p.Writeback {
 		err = check()
 	}

@@ -97,7 +97,7 @@ func (p *Pipeline) claim(ctx context.Context, needed []wanted) (bool, error) {
 		needed[0].dir.claim.pausedUntil = p.now() + claimPause
 		return false, nil // the change reports an error
 	}
-	p.lowSpace = resp.LowSpace
+	p.lowSpace, p.tails = resp.LowSpace, resp.Tails
 	for i, w := range all {
 		if !p.noteGranted(w.dir, rounds[i], resp.Dirs[i]) {
 			continue

@@ -1,12 +1,14 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -31,9 +33,11 @@ type need struct {
 	// atOnce forbids any wait.
 	atOnce bool
 	// suits reports whether the step can be queued at all. It is called once all is cached, before any claim.
-	suits func() bool
+	suits func(op.User) bool
 	// handOn is that of Flush.
 	handOn func(*journal.Tx)
+	// user is set unless it is that of the context.
+	user op.User
 }
 
 // obstacle removes one reason why a step cannot be queued yet, releasing mu meanwhile. It reports false if
@@ -47,12 +51,12 @@ func impassable(context.Context) (bool, error) { return false, nil }
 func (p *Pipeline) hold(ctx context.Context, n need) (*holding, error) {
 	// A call that has begun before the loss of a session must not be sent under the next one.
 	discards, isSure := p.discards, false
-	p.unlocked(func() { isSure = sendgate.IsOpen(ctx) })
+	p.unlocked(func() { isSure, n.user = sendgate.IsOpen(ctx), cmp.Or(n.user, op.UserOf(ctx)) })
 	for left := maxObstacles; left > 0; {
 		if !isSure || p.discards != discards || p.lowSpace || !p.view.IsEnabled() || p.queue.IsFailing() || !p.queue.Takes(n.bytes) {
 			return nil, nil
 		}
-		h := &holding{Pipeline: p, call: calls.DecidedBy(ctx), handOn: n.handOn}
+		h := &holding{Pipeline: p, call: calls.DecidedBy(ctx), handOn: n.handOn, user: n.user}
 		next := h.firstObstacle(n)
 		switch {
 		case next != nil:
@@ -80,6 +84,7 @@ type holding struct {
 	removed []object.Spot // the names that it takes away from files
 	call    calls.ID      // that the step decides, or 0
 	handOn  func(*journal.Tx)
+	user    op.User
 }
 
 func (h *holding) firstObstacle(n need) obstacle {
@@ -97,7 +102,7 @@ func (h *holding) firstObstacle(n need) obstacle {
 		}
 	}
 	switch {
-	case n.suits != nil && !n.suits():
+	case n.suits != nil && !n.suits(h.user):
 		return impassable
 	case n.inRequest && !h.queue.Passes(int(n.bytes)):
 		return func(ctx context.Context) (bool, error) { return h.queue.Probe(h.view.AsHolder(ctx), int(n.bytes)), nil }

@@ -13,7 +13,7 @@ const maxMergedBytes = queue.SmallRequest * 3 / 4
 // merger returns the function that merges a step into the last one, or nil if it must follow that.
 func (p *Pipeline) merger(s *queue.Step) func(last *queue.Step) {
 	last := p.queue.Last()
-	if last == nil || last.Inode != s.Inode || last.Holder != p.view.Holder() {
+	if last == nil || last.Inode != s.Inode || last.Holder != p.view.Holder() || last.User != s.User {
 		return nil
 	}
 	isCreate := last.Op == api.StepCreate

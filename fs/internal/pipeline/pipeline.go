@@ -79,6 +79,7 @@ type Pipeline struct {
 	versions uint64 // the last provisional one
 	discards int    // counts the calls of Discard
 
+	tails    bool // as in api.Claimed
 	lowSpace bool // the disks are low, so that each change must get the cluster's verdict
 }
 
@@ -117,6 +118,8 @@ type Op struct {
 	// with queue.ErrAfterRefusal unless each earlier call has taken effect, or a program has learned
 	// that it has not.
 	Destroys bool
+	// Ends is as queue.Destroyer.File.
+	Ends object.InodeID
 	// Content is a file whose content it copies or publishes, or 0. It fails if a step has lost some of that.
 	Content object.InodeID
 }
@@ -138,7 +141,7 @@ func (p *Pipeline) Do(ctx context.Context, o Op, send Send) (n *object.Inode, er
 
 func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *metacache.Change) error) error {
 	if o.Destroys {
-		if err := p.AwaitSuccess(ctx); err != nil {
+		if err := p.AwaitSuccess(ctx, queue.Destroyer{User: op.UserOf(ctx), File: o.Ends}); err != nil {
 			return err
 		}
 	}
@@ -249,10 +252,10 @@ func (p *Pipeline) IsIdle() bool {
 
 // CheckSuccess is AwaitSuccess without the wait. It suits a change that will be checked again when it is
 // queued or sent.
-func (p *Pipeline) CheckSuccess() error {
+func (p *Pipeline) CheckSuccess(d queue.Destroyer) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.queue.MayDestroy() {
+	if !p.queue.MayDestroy(d) {
 		return queue.NotSent(queue.ErrAfterRefusal)
 	}
 	return nil
@@ -274,8 +277,8 @@ func (p *Pipeline) Queued(bucket object.InodeID) (bytes, files int64) {
 }
 
 // AwaitSuccess waits as an Op that destroys data does, for such a change that is buffered.
-func (p *Pipeline) AwaitSuccess(ctx context.Context) error {
-	return p.locked(func() error { return p.queue.AwaitSuccess(ctx) })
+func (p *Pipeline) AwaitSuccess(ctx context.Context, d queue.Destroyer) error {
+	return p.locked(func() error { return p.queue.AwaitSuccess(ctx, d) })
 }
 
 // Discard is that of queue.Queue.

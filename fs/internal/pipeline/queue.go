@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -37,7 +38,7 @@ func (h *holding) push(s *queue.Step) *object.Inode {
 		s.Dir = s.Inode
 	}
 	d := h.dir(object.InodeID(s.Dir))
-	s.Holder, s.QuotaIn = h.view.Holder(), d.QuotaIn()
+	s.Holder, s.QuotaIn, s.User = h.view.Holder(), d.QuotaIn(), h.user
 	s.Seen, s.OverSeen, s.SourceSeen = h.seen(s.Inode), h.seen(s.Over), h.seen(s.Source)
 	if s.At == 0 {
 		s.At = time.Now().UnixNano()
@@ -49,7 +50,7 @@ func (h *holding) push(s *queue.Step) *object.Inode {
 	}
 	if s.Op == api.StepWrite || s.Op == api.StepCopy || s.Attr.Size != nil {
 		h.versions++
-		s.Version, s.Attr.Mtime = h.versions, cmp.Or(s.Attr.Mtime, new(s.At))
+		s.Version, s.Attr.Mtime, s.Tail = h.versions, cmp.Or(s.Attr.Mtime, new(s.At)), h.tailOf(s)
 	}
 	merge := h.merger(s)
 	if merge == nil || s.Op == api.StepRename {
@@ -98,9 +99,9 @@ func (p *Pipeline) pathOf(s *queue.Step) string {
 // the call cannot be queued. It may be called several times.
 func (p *Pipeline) queueStep(ctx context.Context, n need, build func() *queue.Step) (*object.Inode, error) {
 	var s *queue.Step
-	n.suits = func() bool {
+	n.suits = func(user op.User) bool {
 		s = build()
-		return s != nil && (!s.Destroys || p.queue.MayDestroy())
+		return s != nil && (!s.Destroys || p.queue.MayDestroy(queue.Destroyer{User: user}))
 	}
 	h, err := p.hold(ctx, n)
 	if h == nil {
@@ -159,7 +160,7 @@ func (p *Pipeline) queueCreate(ctx context.Context, at object.Spot, node api.New
 	quotaIn, done := p.reserveFile(ctx, at.Dir)
 	defer done()
 	s := &queue.Step{Step: api.Step{Op: api.StepCreate, Dir: api.ID(at.Dir), Name: api.Name(at.Name), Node: &node}}
-	h, err := p.hold(ctx, need{names: []object.Spot{at}, createsIn: at.Dir, suits: func() bool {
+	h, err := p.hold(ctx, need{names: []object.Spot{at}, createsIn: at.Dir, suits: func(op.User) bool {
 		d := p.dir(at.Dir)
 		return d.Lacks(at.Name) && d.QuotaIn() == quotaIn
 	}})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,6 +26,7 @@ type Flush struct {
 	Ctime int64 // that stat may have shown, or 0
 	// ReservedIn is the bucket whose grant covers the bytes, or 0.
 	ReservedIn object.InodeID
+	User       op.User // who has made the change
 	// AtOnce says to queue it only if that needs no wait.
 	AtOnce bool
 	// IsCanceled is called in one step with the queueing. It must not call the Pipeline or the Cache.
@@ -43,7 +45,7 @@ type Flushed struct {
 // QueueFlush queues a flush. It returns nil without an error if the caller must send that.
 // Otherwise the caller may only read and release its buffers.
 func (p *Pipeline) QueueFlush(ctx context.Context, ino object.InodeID, f Flush) (*Flushed, error) {
-	n := need{inodes: []object.InodeID{ino}, inRequest: f.Source == 0, atOnce: f.AtOnce, handOn: f.HandOn}
+	n := need{inodes: []object.InodeID{ino}, inRequest: f.Source == 0, atOnce: f.AtOnce, handOn: f.HandOn, user: f.User}
 	s := &queue.Step{Step: api.Step{Op: api.StepWrite, Inode: api.ID(ino), At: f.Ctime, Attr: f.Attr,
 		Ranges: f.Ranges, Append: f.Append, Truncate: f.Truncate}}
 	for _, r := range f.Ranges {
@@ -91,7 +93,33 @@ func (p *Pipeline) join(pieces []*arena.Buffer, bytes int) *arena.Buffer {
 	return joined
 }
 
-// mayCopy reports whether a held source has all bytes of a copy, and is in the bucket of a directory.
+// mayCopy reports whether a held source has all bytes of a copy at their final offsets, and is in the bucket of
+// a directory.
 func (p *Pipeline) mayCopy(f Flush, d *dir) bool {
-	return f.SourceOffset+f.Ranges[0].Length <= p.view.Attr(f.Source).Size && p.isSameBucket(p.view.File(f.Source).Cover(), d.ID)
+	end := f.SourceOffset + f.Ranges[0].Length
+	return end <= min(p.view.Attr(f.Source).Size, p.queue.AppendOffset(f.Source)) && p.isSameBucket(p.view.File(f.Source).Cover(), d.ID)
+}
+
+// AppendOffset is that of queue.Queue.
+func (p *Pipeline) AppendOffset(file object.InodeID) int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.queue.AppendOffset(file)
+}
+
+// tailOf returns the Tail of a step that changes a file's content.
+func (p *Pipeline) tailOf(s *queue.Step) *int64 {
+	var end int64
+	switch {
+	case s.Append || !p.tails:
+		return nil
+	case s.Attr.Size != nil:
+		end = *s.Attr.Size
+	case len(s.Ranges) > 0:
+		end = s.Ranges[len(s.Ranges)-1].Offset + s.Ranges[len(s.Ranges)-1].Length
+	}
+	if offset := p.queue.AppendOffset(object.InodeID(s.Inode)); end > offset {
+		return &offset
+	}
+	return nil
 }

@@ -163,7 +163,7 @@ func copyFiles(t *testing.T, copiers, calls int) {
 		case 3:
 			from := object.Spot{Dir: fake.dir, Name: file.name}
 			file.name = fmt.Sprint(i)
-			_, err = p.Rename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{}, func() error { return nil })
+			_, err = p.Rename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{}, 0, func() error { return nil })
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -67,23 +68,27 @@ func (q *Queue) failUnsendable() bool {
 // may have changed the source of a copy.
 func isUnrepeatable(s *Step) bool { return (s.Append || s.Op == api.StepCopy) && s.token != nil }
 
-// fail reports the refused steps as lost. It withholds every later one that destroys data, which may be
-// the only other copy of theirs, or that builds on content which is lost.
+// fail reports the refused steps as lost. It withholds every later one that builds on content which is lost, or
+// by which their users destroy data, which may be the only other copy.
 func (q *Queue) fail(refused func(*Step) bool, cause error) {
 	simhook.Reach(simhook.QueuedCallRefused)
 	var reports []Failed
 	lost, incomplete := map[*Step]bool{}, map[api.ID]bool{}
 	losesCall := slices.ContainsFunc(q.steps, func(s *Step) bool { return refused(s) && s.Op != api.StepReserve })
+	var bound []op.User
 	for _, s := range q.steps {
-		isRefused := refused(s)
+		isRefused, isBound := refused(s), slices.ContainsFunc(bound, s.User.MayBe)
 		if !isRefused && !losesCall {
 			continue
 		}
-		if !isRefused && !s.Destroys && !incomplete[s.Inode] && !incomplete[s.Source] {
+		if !isRefused && !(s.Destroys && isBound) && !incomplete[s.Inode] && !incomplete[s.Source] {
 			continue
 		}
 		if lost[s] = true; s.Version != 0 || s.Op == api.StepCreate {
 			incomplete[s.Inode] = true
+		}
+		if s.Op != api.StepReserve && !slices.Contains(bound, s.User) {
+			bound = append(bound, s.User)
 		}
 		reports = append(reports, Failed{Step: s, Cause: cause, Withheld: !isRefused})
 	}
@@ -91,9 +96,6 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 	q.sent = q.last // nothing may be merged into a step that is lost
 	q.failing = true
 	q.Owner.Failed(reports)
-	if losesCall {
-		q.refusals++
-	}
 	settled := map[object.InodeID]uint64{}
 	q.steps = slices.DeleteFunc(q.steps, func(s *Step) bool {
 		if lost[s] {
@@ -130,5 +132,5 @@ func (q *Queue) noteDisplaced(lost map[*Step]bool) {
 // IsFailing reports whether a refusal is being reported, so that no step may be queued.
 func (q *Queue) IsFailing() bool { return q.failing }
 
-// MayDestroy reports whether a step that destroys data may be queued: no refusal is unreported.
-func (q *Queue) MayDestroy() bool { return !q.failing && !q.Losses.unreported() }
+// MayDestroy reports whether a step that destroys data may be queued.
+func (q *Queue) MayDestroy(d Destroyer) bool { return !q.failing && q.Losses.Allows(d) }

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -132,7 +133,8 @@ func (s *Step) encode(v *journal.Step) {
 		Inode: object.InodeID(s.Inode), Over: object.InodeID(s.Over), Source: object.InodeID(s.Source),
 		Seen: s.Seen, OverSeen: s.OverSeen, SourceSeen: s.SourceSeen, Version: s.Version, At: s.At, Ctime: s.Ctime, SourceOffset: s.SourceOffset,
 		Attr:   journal.Attr{Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime},
-		Ranges: v.Ranges[:0], Content: s.buffer.Saved(), Append: s.Append, Truncate: s.Truncate, Destroys: s.Destroys, QuotaIn: s.QuotaIn}
+		Ranges: v.Ranges[:0], Content: s.buffer.Saved(), Append: s.Append, Truncate: s.Truncate, Destroys: s.Destroys, QuotaIn: s.QuotaIn,
+		User: uint32(s.User), Tail: s.Tail}
 	for _, r := range s.Ranges {
 		v.Ranges = append(v.Ranges, journal.Span{From: r.Offset, To: r.Offset + r.Length})
 	}
@@ -145,12 +147,12 @@ func (s *Step) encode(v *journal.Step) {
 // decodeStep is the inverse of encode, but for the content.
 func decodeStep(v journal.Step) *Step {
 	a := v.Attr
-	s := &Step{number: v.Number, Holder: v.Holder, Path: v.Path, QuotaIn: v.QuotaIn, Destroys: v.Destroys, Version: v.Version,
+	s := &Step{number: v.Number, Holder: v.Holder, Path: v.Path, QuotaIn: v.QuotaIn, Destroys: v.Destroys, Version: v.Version, User: op.User(v.User),
 		Step: api.Step{Op: v.Op, Name: api.Name(v.Name), NewName: api.Name(v.NewName),
 			Dir: api.ID(v.Dir), NewDir: api.ID(v.NewDir), Part: api.ID(v.Part), Inode: api.ID(v.Inode), Over: api.ID(v.Over), Source: api.ID(v.Source),
 			Seen: v.Seen, OverSeen: v.OverSeen, SourceSeen: v.SourceSeen, At: v.At, Ctime: v.Ctime, SourceOffset: v.SourceOffset,
 			Attr:   api.SetAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime},
-			Append: v.Append, Truncate: v.Truncate}}
+			Append: v.Append, Truncate: v.Truncate, Tail: v.Tail}}
 	if v.Op == api.StepSetXattr {
 		s.Value = []byte(v.Value)
 	}
@@ -174,4 +176,5 @@ func (l *Losses) Inherit() {
 		l.count.Store(max(l.Count(), v.Number))
 	}
 	slices.SortFunc(l.calls, func(a, b lostCall) int { return cmp.Compare(a.Number, b.Number) })
+	l.noteUnreported()
 }

@@ -36,14 +36,14 @@ func TestAnyReportOfALostRenameEndsTheBlock(t *testing.T) {
 				return l.Report(inode, names, 0, &seen, func() {})
 			}
 
-			if fails(unrelated) || !l.unreported() {
+			if fails(unrelated) || l.Allows(Destroyer{}) {
 				t.Fatal("the fsync of an unrelated file reports the rename")
 			}
 			if !fails(sync.inode, sync.names...) {
 				t.Fatal("the fsync succeeds")
 			}
-			if l.unreported() || l.Concerns(from) || l.Concerns(to) {
-				t.Errorf("still blocked: overwrites %t, the old name %t, the new name %t", l.unreported(), l.Concerns(from), l.Concerns(to))
+			if !l.Allows(Destroyer{}) || l.Concerns(from) || l.Concerns(to) {
+				t.Errorf("still blocked: overwrites %t, the old name %t, the new name %t", !l.Allows(Destroyer{}), l.Concerns(from), l.Concerns(to))
 			}
 			for _, dir := range []object.InodeID{from.Dir, to.Dir} { // each still reports it once
 				if got, want := fails(dir), dir != sync.inode; got != want {

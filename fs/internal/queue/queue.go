@@ -77,13 +77,14 @@ type Queue struct {
 	recording
 	discarded discarded
 	failing   bool // a refusal is being reported
-	refusals  uint64
 }
 
 // shown is what the steps make of an inode.
 type shown struct {
 	version uint64 // the last provisional one, or 0
 	whole   *Step  // has all content of that version; may be nil
+	// appendOffset is the lowest offset that an append was given.
+	appendOffset int64
 }
 
 // New returns an empty queue.
@@ -121,6 +122,15 @@ func (q *Queue) Content(id object.InodeID, version uint64) []byte {
 	return nil
 }
 
+// AppendOffset returns the lowest offset at which programs may have seen a queued append to a file, or else
+// object.MaxFileSize. Another client can still take that place.
+func (q *Queue) AppendOffset(file object.InodeID) int64 {
+	if s := q.shown[file]; s != nil {
+		return s.appendOffset
+	}
+	return object.MaxFileSize
+}
+
 // Push queues a step.
 func (q *Queue) Push(s *Step) {
 	q.last++
@@ -141,7 +151,7 @@ func (q *Queue) add(s *Step) {
 	q.steps, q.bytes, q.cost = append(q.steps, s), q.bytes+int64(s.bytes()), q.cost+s.cost
 	for _, id := range s.Inodes() {
 		if q.pending[id]++; q.shown[id] == nil {
-			q.shown[id] = &shown{}
+			q.shown[id] = &shown{appendOffset: object.MaxFileSize}
 		}
 	}
 	q.noteContent(s)
@@ -165,6 +175,9 @@ func (q *Queue) noteContent(s *Step) {
 	}
 	file := q.shown[object.InodeID(s.Inode)]
 	file.version, file.whole = s.Version, nil
+	if s.Append {
+		file.appendOffset = min(file.appendOffset, s.Ranges[0].Offset)
+	}
 	if s.Op == api.StepCreate || s.Op == api.StepWrite && s.Truncate && s.Ranges[0].Offset == 0 {
 		file.whole = s
 	}

@@ -139,14 +139,14 @@ func TestRefusedReservationWithholdsNothing(t *testing.T) {
 	q.Push(&Step{Step: api.Step{Op: api.StepReserve, Dir: 8}})
 	q.Push(&Step{Step: api.Step{Op: api.StepUnlink, Dir: 9, Inode: 1}, Destroys: true})
 	q.fail(func(s *Step) bool { return s.Op == api.StepReserve }, &object.Error{Kind: object.KindStale})
-	if len(owner.failed) != 1 || len(q.steps) != 1 || q.refusals != 0 {
+	if len(owner.failed) != 1 || len(q.steps) != 1 || q.Losses.Count() != 0 {
 		t.Errorf("%+v have failed, and %d steps are left", owner.failed, len(q.steps))
 	}
 }
 
 func TestAppendOrCopyIsNotRepeatedOnceItsResultMayBeForgotten(t *testing.T) {
 	for _, step := range []api.Step{
-		{Op: api.StepWrite, Dir: 9, Inode: 1, Append: true},
+		{Op: api.StepWrite, Dir: 9, Inode: 1, Append: true, Ranges: []api.Range{{}}},
 		{Op: api.StepCopy, Dir: 9, Inode: 1, Source: 2, Ranges: []api.Range{{Length: 1}}},
 	} {
 		node := &proxiedNode{appliesFirst: true, results: map[string]int{}}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -16,7 +17,8 @@ const stepBytes, escapedBytes, rangeBytes = 640, 6, 64
 // Step is a change that has returned before its commit.
 type Step struct {
 	api.Step
-	Holder string // under whose claims it was queued
+	Holder string  // under whose claims it was queued
+	User   op.User // whose call it is
 	// Path is that of its inode, or of the name that it makes or removes, for the log.
 	Path    string
 	QuotaIn object.InodeID // its bucket, if that has a quota

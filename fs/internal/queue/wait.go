@@ -12,8 +12,8 @@ import (
 // NotSent returns the error of a change that was never sent, because what it had to follow failed.
 func NotSent(cause error) error { return fmt.Errorf("%w: %w", cluster.ErrNotSent, cause) }
 
-// ErrAfterRefusal is in the error of a change that would destroy data after a queued call has failed.
-var ErrAfterRefusal = object.Errorf(object.KindInternal, "an earlier call was lost, so nothing is removed or overwritten until fsync has reported that")
+// ErrAfterRefusal is in the error of a change that would destroy data after a loss.
+var ErrAfterRefusal = object.Errorf(object.KindInternal, "an earlier change was lost, so nothing is removed or overwritten until fsync has reported that")
 
 // Await returns once the steps up to a number have ended, or an attempt has failed.
 func (q *Queue) Await(ctx context.Context, number uint64) error {
@@ -67,14 +67,14 @@ func (q *Queue) AwaitTurn(ctx context.Context) error {
 }
 
 // AwaitSuccess must precede a call that destroys data. It is AwaitTurn, and fails with
-// ErrAfterRefusal unless each earlier call has taken effect, or a program has learned that it has
-// not.
-func (q *Queue) AwaitSuccess(ctx context.Context) error {
-	before := q.refusals
+// ErrAfterRefusal unless each earlier call of its user has taken effect, or a program has learned that
+// it has not.
+func (q *Queue) AwaitSuccess(ctx context.Context, d Destroyer) error {
+	before := q.Losses.Count()
 	if err := q.AwaitTurn(ctx); err != nil {
 		return err
 	}
-	if q.refusals != before || q.Losses.unreported() {
+	if !q.Losses.allows(d, before) {
 		return NotSent(ErrAfterRefusal)
 	}
 	return nil

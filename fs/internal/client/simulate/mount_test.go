@@ -44,6 +44,8 @@ type mount struct {
 	// forgotten gives it a session and a holder that the cluster does not know, as after a day without contact.
 	forgotten atomic.Bool
 
+	slept atomic.Int64 // the time.Duration that its clock has jumped
+
 	deaf     atomic.Bool   // it can open no event stream
 	streams  atomic.Int64  // that it has asked for
 	heard    atomic.Int64  // events other than heartbeats
@@ -115,7 +117,7 @@ func (s *scenario) prepareMount(name string, writeback bool, user api.Credential
 		return c
 	}
 	return m, connect, client.Options{
-		Frontend: m, Log: log, Clock: m.host.BootClock,
+		Frontend: m, Log: log, Clock: func() time.Duration { return m.host.BootClock() + time.Duration(m.slept.Load()) },
 		Writeback: writeback, MemoryBytes: 64 << 20, CacheTTL: time.Second, OpTimeout: opTimeout, HoldRenew: 10 * time.Second,
 		WritebackDelay: 5 * time.Second, OverwriteDelay: sim.MaxDuration, TokenLife: s.tokenLife,
 	}
