@@ -59,7 +59,7 @@ type arena struct {
 
 // record makes a call.
 func (a *arena) record(s *site, client *model.Client, c *model.Call, run func() error, classify func(error) model.Result) {
-	c.Client, c.Versioned = client, s.versioned.Load()
+	c.Client, c.Versioned, c.Guarded = client, s.versioned.Load(), !s.has(upgrades)
 	start := time.Now()
 	defer time.AfterFunc(opTimeout*2/3, func() {
 		if !s.timeline.excuse(start).Delay {

@@ -25,6 +25,8 @@ type descriptor struct {
 	truncated bool
 	// attr is set after a write, in the same flush.
 	attr api.SetAttr
+	// after is as in model.Call.
+	after *model.Call
 }
 
 // owner owns all file locks. A file is open in one process of a mount at a time.
@@ -109,10 +111,14 @@ func (d descriptor) readAll(likelySize int64) (string, error) {
 }
 
 // write makes a Write, Replace or Append and closes the file, after an fsync if that is asked for.
-func (d descriptor) write(op model.Op, offset int64, data string, sync bool) {
-	c := &model.Call{Op: op, Inode: d.ino, Offset: offset, Data: data, Destroys: d.truncated}
+func (d descriptor) write(op model.Op, offset int64, data string, sync bool) *model.Call {
+	c := &model.Call{Op: op, Inode: d.ino, Offset: offset, Data: data, Destroys: d.truncated, After: d.after}
 	d.do(c, func() error {
-		_, err := d.core.Write(d.ctx(), d.handle, content.Write{Off: offset, Data: []byte(data), Append: op == model.Append})
+		written, err := d.core.Write(d.ctx(), d.handle, content.Write{Off: offset, Data: []byte(data), Append: op == model.Append})
+		c.Accepted = err == nil
+		if op == model.Append {
+			c.Offset = written.Off
+		}
 		if err != nil {
 			c.Data = "" // an O_TRUNC remains
 		} else if !d.attr.IsZero() {
@@ -124,6 +130,7 @@ func (d descriptor) write(op model.Op, offset int64, data string, sync bool) {
 		}
 		return d.close(err, sync)
 	})
+	return c
 }
 
 // punch makes a hole and closes the file.

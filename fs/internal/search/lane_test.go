@@ -177,6 +177,7 @@ var duels = [][2][]feature{
 	{{taskRemove, taskCreate, taskOverwrite, taskTruncate}, {taskOverwrite, taskCreate, taskPut}},
 	{{taskRemove}, {taskOverwrite, taskAppend, taskChmod, taskPut}},
 	{{taskWriteInPlace, taskAppend, taskOverwrite, taskPreserve, taskCopyRange}, {taskWriteInPlace, taskAppend, taskChmod, taskSetAttr, taskRead, taskGet}},
+	{{taskAppendAndFill}, {taskAppend, taskRead}},
 	{{taskChmod, taskSetAttr, taskSetXattr, taskTruncate, taskHardLink, taskRename}, {taskWriteInPlace, taskChmod, taskStat, taskRename, taskRemove, taskPut}},
 	{{taskRemoveTree, taskMakeTree}, {taskMakeTree, taskReadTree, taskScan}},
 	{{taskCreateTogether, taskRemove}, {taskOverwrite, taskAppend, taskRead, taskGet}},

@@ -126,6 +126,17 @@ func (m *mount) observe(c *client.Client, isDead func() bool) *client.Client {
 			m.noteQueued(s, number)
 		}
 	}
+	c.Files.OnDrop = func(file object.InodeID, cause error, unreported bool) {
+		if a := m.arena.Load(); a != nil && !m.crashed.Load() && !isDead() {
+			a.NoteLoss(model.Loss{Client: m.Client, Inode: model.Number(file), Content: true, Known: !unreported,
+				Withheld: errors.Is(cause, queue.ErrAfterRefusal), Cause: cause})
+		}
+	}
+	c.Pipeline.Losses.OnReplaced = func(file object.InodeID) {
+		if a := m.arena.Load(); a != nil {
+			a.NoteReplaced(m.Client, model.Number(file))
+		}
+	}
 	logLoss := c.Pipeline.OnFailed
 	c.Pipeline.OnFailed = func(f queue.Failed) {
 		if !m.crashed.Load() && !isDead() {
@@ -256,10 +267,10 @@ func (m *mount) resultOf(op model.Op, err error) model.Result {
 		return model.Succeeded
 	case err == errCrashed:
 		return model.Crashed
-	case errors.Is(err, queue.ErrAfterRefusal):
-		return model.Blocked
 	case strings.Contains(err.Error(), "an earlier call could not be committed"):
 		return model.Reported
+	case errors.Is(err, queue.ErrAfterRefusal):
+		return model.Blocked
 	case hasLostLocks(err):
 		return model.LostLocks
 	case errors.Is(err, content.ErrReverted):

@@ -30,6 +30,7 @@ const (
 	taskCreateTogether feature = "create-together"
 	taskOverwrite      feature = "overwrite"
 	taskAppend         feature = "append"
+	taskAppendAndFill  feature = "append-and-fill"
 	taskRead           feature = "read"
 	taskSaveByRename   feature = "save-by-rename"
 	taskRemove         feature = "remove"
@@ -53,7 +54,7 @@ const (
 
 // queuedTasks are those whose calls --writeback can queue.
 var queuedTasks = []feature{taskCreate, taskSaveByRename, taskRemove, taskCopyAndRemove, taskSubdir, taskCreateTogether, taskSymlink, taskRemoveTree,
-	taskOverwrite, taskAppend, taskWriteInPlace, taskCopyRange, taskTruncate, taskChmod, taskSetXattr, taskSetAttr, taskPreserve, taskRename, taskHardLink}
+	taskOverwrite, taskAppend, taskAppendAndFill, taskWriteInPlace, taskCopyRange, taskTruncate, taskChmod, taskSetXattr, taskSetAttr, taskPreserve, taskRename, taskHardLink}
 
 var mountTasks = []action[mountTask]{
 	{taskCreate, createFiles},
@@ -66,6 +67,7 @@ var mountTasks = []action[mountTask]{
 	{taskAppend, each(func(p *program, at model.Spot) {
 		p.open(at, syscall.O_WRONLY|syscall.O_APPEND, func(d descriptor) { d.write(model.Append, 0, p.atomicData(), p.oneIn(4)) })
 	})},
+	{taskAppendAndFill, each(appendAndFill)},
 	{taskWriteInPlace, each(func(p *program, at model.Spot) {
 		p.open(at, syscall.O_WRONLY, func(d descriptor) { d.write(model.Write, p.anyOffset(), p.newData(), p.oneIn(4)) })
 	})},
@@ -137,6 +139,21 @@ func copyWithAttributes(p *program, at model.Spot) {
 	p.open(at, syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) {
 		d.attr = anyAttributes(p.rng)
 		d.write(model.Replace, 0, data, p.oneIn(8))
+	})
+}
+
+// appendAndFill appends a record, and then fills in its end, as a program does with a length or a checksum.
+func appendAndFill(p *program, at model.Spot) {
+	var record *model.Call
+	p.open(at, syscall.O_WRONLY|syscall.O_APPEND, func(d descriptor) { record = d.write(model.Append, 0, p.atomicData(), false) })
+	if record == nil || record.Err != nil || record.Data == "" {
+		return
+	}
+	p.open(at, syscall.O_WRONLY, func(d descriptor) {
+		if d.ino == record.Inode {
+			d.after = record
+			d.write(model.Write, record.Offset+int64(len(record.Data))-1, p.unique(), p.oneIn(8))
+		}
 	})
 }
 

@@ -135,6 +135,12 @@ type Call struct {
 	Destroys bool
 	// Versioned says that versioning was enabled before the call began.
 	Versioned bool
+	// Accepted says that a mount's write has taken its Data, whatever came of the close.
+	Accepted bool
+	// Guarded says that it began after the cluster's upgrade was finished, so that late changes are conditional.
+	Guarded bool
+	// After is an Append on whose offset a Write builds. The Offset of that is the one that its program saw.
+	After *Call
 
 	Entries map[string]Number
 	Sizes   []Size

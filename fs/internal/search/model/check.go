@@ -49,8 +49,9 @@ type step struct {
 	spoiled   bool     // it is lost, or content of its file is
 	afterLoss bool     // it follows a lost call that no fsync has reported
 	open      *Call    // see withOpens
-	// stamp is its start if a queued call that had returned by then may still take effect, and otherwise 0.
+	// stamp is its start if a conditional call that had returned by then may still take effect, and otherwise 0.
 	stamp     int64
+	isBuiltOn bool  // see Call.After
 	nextAudit *Tree // see noteAudits
 	lateLink  bool  // see RuleLateLink
 }
@@ -87,6 +88,7 @@ func (h *History) Check(limit time.Duration) error {
 		if v := checkFailures(steps); v != nil {
 			return v
 		}
+		h.demandOverdue(client, steps)
 		mergeRenames(steps)
 		all, withVoid = append(all, numberQueued(withOpens(steps))...), append(withVoid, steps...)
 	}
@@ -96,7 +98,7 @@ func (h *History) Check(limit time.Duration) error {
 	slices.SortStableFunc(all, func(a, b *step) int { return cmp.Compare(a.Start, b.Start) })
 	known := h.hints(all)
 	for _, s := range all {
-		if s.hints = known; slices.ContainsFunc(all, func(q *step) bool { return q.fate == queued && q.End < s.Start && s.Start < q.deadline }) {
+		if s.hints = known; slices.ContainsFunc(all, func(q *step) bool { return q.isConditional() && q.End < s.Start && s.Start < q.deadline }) {
 			s.stamp = s.Start
 		}
 	}
@@ -148,6 +150,7 @@ func (h *History) diagnose(steps []*step, v *Violation, limit time.Duration) *Vi
 
 func (h *History) stepsOf(c *Call) []*step {
 	s := &step{Call: c, Excuse: h.excuseAt(c.Client, c.Start), deadline: c.End}
+	s.isBuiltOn = c.Op == Append && slices.ContainsFunc(h.calls, func(later *Call) bool { return later.After == c })
 	switch r := c.Result; {
 	case c.Op == Reset && c.Tree == nil, c.Op.IsSync(), c.Op == Edit, c.Op == Unlock, r == Blocked, r == Refused, r.IsUnknown() && c.Op.IsRead(), c.isOutdated(), h.overlapsReset(c):
 		s.fate = void

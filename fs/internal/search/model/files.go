@@ -47,7 +47,7 @@ func (t *state) applyToInode(s *step) Result {
 	if !ok || n.Links == 0 && s.Result == Gone { // the cluster may have reclaimed it
 		return Gone
 	}
-	if t.mayNotDestroy(s, n) {
+	if t.mayNotDestroy(s, n) || t.missesItsAppend(s, n) {
 		return never
 	}
 	op, before := s.Op, n.Data
@@ -76,6 +76,7 @@ func (t *state) applyToInode(s *step) Result {
 	case Punch:
 		n.Data = overwrite(n.Data, s.Offset, zeros(min(s.Length, int64(len(n.Data))-s.Offset)))
 	case Append:
+		t.noteLanding(s, len(n.Data))
 		n.Data += s.Data
 	case Replace:
 		n.Data = s.Data
@@ -93,6 +94,9 @@ func (t *state) applyToInode(s *step) Result {
 	}
 	n = n.changedFrom(before, s)
 	n.Owner, n.Mtime = cmp.Or(s.Owner, n.Owner), cmp.Or(s.Mtime, n.Mtime)
+	if op == Chmod || s.Owner != "" {
+		n.permitted = max(n.permitted, s.stamp)
+	}
 	return t.change(s, i, n)
 }
 

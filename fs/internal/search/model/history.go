@@ -51,10 +51,13 @@ type entry struct {
 	time, deadline int64
 }
 
-// Loss is an entry of a mount's log that the mount has given up.
+// Loss is an entry of a mount's log that the mount has given up or, without a Number, the unflushed content of
+// Inode.
 type Loss struct {
 	Client *Client
 	Number uint64
+	// Known says that unflushed content needs no report: an fsync has failed for it, or its file has no name.
+	Known bool
 	// At and To are the names that it was to make or remove. Without any, At has a directory of Inode.
 	At, To Spot
 	Inode  Number
@@ -84,6 +87,7 @@ type History struct {
 	calls    []*Call
 	log      []*entry
 	losses   []Loss
+	replaced []replacement
 	excuses  []excused
 	implicit []Number // since the last Reset, after which numbers may be another cluster's
 	unknown  int
@@ -140,6 +144,20 @@ func (h *History) NoteLoss(l Loss) {
 	}
 }
 
+// replacement is the end of a file that has lost content.
+type replacement struct {
+	client *Client
+	inode  Number
+	time   int64
+}
+
+// NoteReplaced records that a mount takes the call which is removing or replacing a file for the report of its loss.
+func (h *History) NoteReplaced(c *Client, inode Number) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.replaced = append(h.replaced, replacement{c, inode, h.Clock.Tick()})
+}
+
 // NoteImplicit records a number that the directory Implicit has had.
 func (h *History) NoteImplicit(n Number) {
 	h.mu.Lock()
@@ -184,6 +202,9 @@ func (h *History) String() string {
 	}
 	for _, l := range h.losses {
 		fmt.Fprintln(&s, l)
+	}
+	for _, r := range h.replaced {
+		fmt.Fprintf(&s, "[%d] %s has replaced inode %x\n", r.time, r.client.Name, r.inode)
 	}
 	for _, e := range h.excuses {
 		fmt.Fprintf(&s, "[%d,%d] %s is excused: %+v\n", e.from, e.to, e.client.Name, e.Excuse)

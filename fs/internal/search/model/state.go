@@ -19,11 +19,12 @@ type name struct {
 
 type node struct {
 	File
-	changed  int64  // the latest start of a call that has changed it while another was queued
-	written  writes // by such calls
-	unlinked int64  // the end of the call that has removed its last name, for RuleLateLink
-	born     string // its first name
-	follows  string // the key at which it has replaced a version, so that name is not temporary
+	changed   int64  // the latest start of a call that has changed it while another was queued
+	written   writes // by such calls
+	permitted int64  // likewise, for its mode and owner
+	unlinked  int64  // the end of the call that has removed its last name, for RuleLateLink
+	born      string // its first name
+	follows   string // the key at which it has replaced a version, so that name is not temporary
 }
 
 // state is a local filesystem. It is a value: a method that changes a map copies that first.

@@ -111,6 +111,14 @@ func (h *History) checkLosses(client *Client, steps []*step, log []*entry) *Viol
 		if l.Client != client {
 			continue
 		}
+		if l.Number == 0 {
+			r, v := h.refusalOfDrop(l, steps)
+			if v != nil {
+				return v
+			}
+			refusals = append(refusals, r)
+			continue
+		}
 		first := slices.IndexFunc(log, func(e *entry) bool { return e.Number == l.Number })
 		if first < 0 {
 			return violation("a loss matches nothing that was queued", l)
@@ -124,15 +132,13 @@ func (h *History) checkLosses(client *Client, steps []*step, log []*entry) *Viol
 		l.takeOut(steps)
 		r := &refusal{Loss: l, from: log[first].time}
 		r.blocks = (!l.Withheld || l.Content) && !slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Creates && r.Inode == cmp.Or(l.To.Dir, l.At.Dir) })
-		for _, s := range steps {
-			if s.Op.IsSync() && l.time < s.End && l.concerns(s) && (s.Result == Reported || s.Op == SyncAll && s.Result != Succeeded) {
-				r.reports = append(r.reports, s)
-			}
-		}
 		refusals = append(refusals, r)
 	}
+	for _, r := range refusals {
+		r.reports = append(h.replacementsOf(r), reportsOf(r, steps, refusals)...)
+	}
 	for _, s := range steps {
-		check := checkAfterLoss
+		check := h.checkAfterLoss
 		if s.Op.IsSync() {
 			check = checkReport
 		}
@@ -141,6 +147,20 @@ func (h *History) checkLosses(client *Client, steps []*step, log []*entry) *Viol
 		}
 	}
 	return nil
+}
+
+// reportsOf returns the syncs that have reported a refusal. One that reports the content of a queued call also
+// reports the unflushed content of its file.
+func reportsOf(r *refusal, steps []*step, all []*refusal) (reports []*step) {
+	for _, s := range steps {
+		concerns := func(o *refusal) bool {
+			return (o == r || r.Number == 0 && o.Content && o.Inode == r.Inode) && o.time < s.End && o.concerns(s)
+		}
+		if s.Op.IsSync() && r.time < s.End && (s.Result == Reported || s.Op == SyncAll && s.Result != Succeeded) && slices.ContainsFunc(all, concerns) {
+			reports = append(reports, s)
+		}
+	}
+	return reports
 }
 
 // takeOut voids the calls of a lost entry and, if that was to make an inode, the calls on the inode.
@@ -165,12 +185,15 @@ func (r *refusal) isReported(fits func(report *step) bool) bool {
 }
 
 // checkAfterLoss checks that a call destroys nothing while a loss is unreported, and is blocked only then.
-func checkAfterLoss(s *step, refusals []*refusal) *Violation {
+func (h *History) checkAfterLoss(s *step, refusals []*refusal) *Violation {
 	decided := s.End
 	if s.entries != nil {
 		decided = s.begins()
 	}
-	s.afterLoss = slices.ContainsFunc(refusals, func(r *refusal) bool {
+	s.afterLoss = !h.mayEndLostFile(s, refusals) && slices.ContainsFunc(refusals, func(r *refusal) bool {
+		if r.Number == 0 && s.Start < r.time { // see demandOverdue
+			return false
+		}
 		if r.Uncertain && decided < r.time { // the cluster may have applied both before the mount gave up
 			return false
 		}
@@ -193,7 +216,7 @@ func checkAfterLoss(s *step, refusals []*refusal) *Violation {
 // checkLostContent checks that no call extends, publishes or reads a file that has gone back in time.
 func checkLostContent(s *step, steps []*step, refusals []*refusal) *Violation {
 	for _, r := range refusals {
-		if !r.Content || s.Inode != r.Inode || s.Result != Succeeded || s.lost || s.deadline == forever {
+		if !r.Content || r.Number == 0 || s.Inode != r.Inode || s.Result != Succeeded || s.lost || s.deadline == forever {
 			continue
 		}
 		builds := (s.Op == Write || s.Op == Append) && s.Data != "" || s.Op == Link
@@ -218,7 +241,11 @@ func checkReport(s *step, refusals []*refusal) *Violation {
 			continue
 		}
 		concerned = true
-		if s.Result == Succeeded && (r.from < s.Start || s.Inode == r.Inode) &&
+		isOwed := r.from < s.Start || s.Inode == r.Inode
+		if r.Number == 0 {
+			isOwed = !r.Known && r.time < s.Start
+		}
+		if s.Result == Succeeded && isOwed &&
 			!r.isReported(func(report *step) bool {
 				return report.Start < s.End && (s.Op != SyncDir || report.Op == SyncDir && report.Inode == s.Inode)
 			}) {
@@ -249,7 +276,7 @@ func (h *History) checkConflicts(steps []*step) *Violation {
 		if !l.Conflict || l.Withheld || l.Creates || i < 0 || steps[i].Op != Write && steps[i].Op != Append && (steps[i].Op != Replace || steps[i].Data == "") {
 			continue
 		}
-		own, hull := steps[i], span{forever, 0}
+		own, hull, permitted := steps[i], span{forever, 0}, false
 		for _, s := range steps {
 			if s.Inode != own.Inode || s.Client == own.Client && !s.Result.IsUnknown() && !s.lost || s == own || l.time < s.Start ||
 				s.deadline < own.Start && !s.Result.IsUnknown() {
@@ -261,8 +288,15 @@ func (h *History) checkConflicts(steps []*step) *Violation {
 			case Append, Replace, Truncate, Punch, Increment:
 				hull = span{0, forever}
 			}
+			permitted = permitted || s.Op == Chmod || s.Owner != ""
 		}
-		if !hull.overlaps(own.overwrites()) {
+		depends := own.overwrites()
+		if slices.ContainsFunc(steps, func(s *step) bool { // it may reach past a queued append
+			return s.Client == own.Client && s.Inode == own.Inode && s.Op == Append && s.entries != nil && s.Start < own.Start && own.Start < s.entries[0].deadline
+		}) {
+			depends = span{0, forever}
+		}
+		if !hull.overlaps(depends) && !(permitted && own.Owner != "") {
 			return violation("a write is refused although no other client has changed its bytes", own.Call, l)
 		}
 	}
@@ -331,13 +365,15 @@ func (w writes) since(time int64, bytes span) bool {
 	return false
 }
 
-// isOvertaken reports whether a queued call must be refused, because of a change of a node that was begun after
+// isOvertaken reports whether a queued or overdue call must be refused, because of a change of a node that was begun after
 // it had returned. Only that of the content matters to a link, and of its own bytes to a write or a
 // truncation.
 func (s *step) isOvertaken(n node) bool {
 	switch {
-	case s.fate == unknown:
+	case s.fate == unknown && !s.isConditional():
 		return false
+	case s.Guarded && s.Owner != "" && s.Op != SetAttr && n.permitted > s.End:
+		return true
 	case s.Op == Link, s.Op == Write, s.Op == Append, s.Op == Replace, s.Op == Increment:
 		return n.written.since(s.End, s.overwrites())
 	case s.Op == Truncate:

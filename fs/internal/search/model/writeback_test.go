@@ -56,6 +56,28 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 		s.queue(Call{Op: Create, At: at, Inode: file + 1})
 		s.NoteLoss(Loss{Client: mount, Number: s.last, At: at, Inode: file + 1, Creates: true, Content: true})
 	}
+	// failWrite has the close of a write fail in an outage.
+	failWrite := func(s *story, c Call) {
+		from := s.Clock.Tick()
+		c.Accepted, c.Guarded, c.Result = true, true, Failed
+		s.call(mount, c)
+		s.Excuse(mount, from, Excuse{Failure: true})
+	}
+	drop := func(s *story) { s.NoteLoss(Loss{Client: mount, Inode: file, Content: true}) }
+	missAppend := func(guarded bool) func(*story) {
+		return func(s *story) {
+			s.queue(Call{Op: Append, Inode: file, Offset: 3, Data: "a?"})
+			fill := Call{Op: Write, Inode: file, Offset: 4, Data: "A", Guarded: guarded, After: s.calls[len(s.calls)-1]}
+			overtake(s, fill, Call{Op: Append, Inode: file, Data: "B"}, "oldB")
+			s.end(treeWith("oldBA?"))
+		}
+	}
+	undoChown := func(guarded bool) func(*story) {
+		return func(s *story) {
+			overtake(s, Call{Op: Append, Inode: file, Data: "A", Owner: "1:1", Guarded: guarded}, Call{Op: SetAttr, Inode: file, Owner: "2:2"}, "old")
+			s.end(treeWith("oldA"))
+		}
+	}
 	// giveUpCreate has mount report a create as lost, although the cluster may have it.
 	giveUpCreate := func(s *story, meanwhile func()) {
 		at := Spot{dir, "g"}
@@ -205,6 +227,46 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 			s.call(mount, Call{Op: SyncAll})
 			s.call(neighbor, Call{Op: Lookup, At: Spot{dir, "h"}, Inode: file + 1})
 		}},
+		"a failed write that is stored later": {tell: func(s *story) {
+			failWrite(s, write(0, "A"))
+			s.call(neighbor, write(2, "B"))
+			s.call(neighbor, read("olB"))
+			s.end(treeWith("AlB"))
+		}},
+		"one that replaces newer data": {rule: wrongTree, tell: func(s *story) {
+			failWrite(s, write(0, "A"))
+			s.call(neighbor, write(0, "B"))
+			s.call(neighbor, read("Bld"))
+			s.end(treeWith("Ald"))
+		}},
+		"one that is lost silently": {rule: wrongTree, tell: func(s *story) {
+			failWrite(s, write(0, "A"))
+			s.end(treeWith("old"))
+		}},
+		"one whose loss is reported": {tell: func(s *story) {
+			failWrite(s, write(0, "A"))
+			drop(s)
+			s.end(treeWith("old"))
+		}},
+		"one whose loss a sync hides": {rule: "an fsync hides a loss", tell: func(s *story) {
+			failWrite(s, write(0, "A"))
+			drop(s)
+			s.call(mount, Call{Op: SyncAll})
+		}},
+		"an unlink behind dropped content": {rule: "a call has destroyed data after a refusal", tell: func(s *story) {
+			failWrite(s, write(0, "A"))
+			drop(s)
+			s.call(mount, Call{Op: Unlink, At: shared, Destroys: true})
+		}},
+		"one of the lost file": {tell: func(s *story) {
+			failWrite(s, write(0, "A"))
+			drop(s)
+			s.Record(&Call{Client: mount, Op: Unlink, At: shared, Destroys: true}, func() { s.NoteReplaced(mount, file) })
+		}},
+		"a write that has missed its append": {rule: misfit, tell: missAppend(true)},
+		"one during an upgrade":              {tell: missAppend(false)},
+		"a write that undoes a later chown":  {rule: misfit, tell: undoChown(true)},
+		"one before the finish":              {tell: undoChown(false)},
 		"an mtime that outlasts a write": {rule: misfit, tell: func(s *story) {
 			s.queue(Call{Op: SetAttr, Inode: file, Mtime: 7})
 			s.queue(write(0, "A"))
