@@ -66,6 +66,7 @@ func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucke
 	if o.WithLocks && (o.WithoutLocks || o.CurrentOnly) {
 		return Report{}, object.Errorf(object.KindInvalid, "a restore cannot be both with and without locks")
 	}
+	ctx = api.WithPairs(ctx)
 	unlock, err := d.lockForReading(ctx)
 	if err != nil {
 		return Report{}, err

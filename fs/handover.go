@@ -165,6 +165,7 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 		if err := t.Verify(limited); err != nil {
 			return nil, err
 		}
+		keepRoot(limited, o, t) // a predecessor of 0.5.0 has not
 	}
 	if err := o.adjustTo(t); err != nil {
 		return nil, err

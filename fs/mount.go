@@ -70,6 +70,7 @@ func mountFirst(ctx context.Context, o Options) (*Server, error) {
 	if err := checkMountPoint(ctx, o); err != nil {
 		return nil, err
 	}
+	keepRoot(ctx, o, target)
 	disk, err := o.openDisk()
 	if err != nil {
 		return nil, err
@@ -91,6 +92,16 @@ func mountFirst(ctx context.Context, o Options) (*Server, error) {
 	s.fs.kernel.LogMissing()
 	o.Logger.Info("mounted", "dir", o.Dir, "bucket", o.Bucket, "prefix", o.Prefix)
 	return s, nil
+}
+
+// keepRoot asks the cluster to keep the mounted directory. The mount works without that, as it must with a
+// node of 0.5.0 or the target of a mirror.
+func keepRoot(ctx context.Context, o Options, t client.Target) {
+	ctx, cancel := context.WithTimeout(ctx, o.OpTimeout)
+	defer cancel()
+	if err := t.Keep(ctx); err != nil {
+		o.Logger.Warn("the mounted directory vanishes if its last object is deleted, and must then be mounted again", "dir", o.Dir, "error", err)
+	}
 }
 
 // connect mounts a new connection, and gives it to the keeper if there is one. It closes disk if it fails.

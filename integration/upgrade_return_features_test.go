@@ -61,6 +61,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "claim", write: writeClaim, verify: verifyClaim},
 		{name: "queued-batch", write: writeQueuedBatch, verify: verifyQueuedBatch},
 		{name: "webhook", write: writeWebhook, verify: verifyWebhook},
+		{name: "names-in-use", write: writeNamesInUse, verify: verifyNamesInUse},
 		{name: "whiteout", write: writeWhiteout, verify: verifyWhiteout},
 		{name: "provider", write: writeProvider, verify: verifyProvider},
 		{name: "quota-grant", write: writeQuotaGrant, verify: verifyQuotaGrant},

@@ -32,6 +32,13 @@ func WithSameInodes(ctx context.Context) context.Context {
 	return context.WithValue(ctx, mutationKey{}, mut)
 }
 
+// WithPairs lets mutations that are made with ctx create a directory beside any file of the same name.
+func WithPairs(ctx context.Context) context.Context {
+	mut := mutationOf(ctx)
+	mut.AllowsPairs = true
+	return context.WithValue(ctx, mutationKey{}, mut)
+}
+
 // WithBypass lets mutations that are made with ctx override object locks in governance mode.
 func WithBypass(ctx context.Context) context.Context {
 	mut := mutationOf(ctx)

@@ -238,6 +238,11 @@ func (n *Node) Tmpfile(ctx context.Context, session object.ClientID, dir object.
 	return n.files.Tmpfile(ctx, mutationOf(ctx), session, dir, node, linkable)
 }
 
+// KeepDir makes a directory explicit, so that it outlasts its last entry.
+func (n *Node) KeepDir(ctx context.Context, dir object.InodeID) error {
+	return n.files.Dentries.Keep(ctx, dir)
+}
+
 // Accessed updates the access times of files.
 func (n *Node) Accessed(ctx context.Context, reads []Access) error {
 	return n.files.Accessed(ctx, reads)

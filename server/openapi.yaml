@@ -111,8 +111,10 @@ paths:
         -sha1, -sha256, x-amz-content-sha256) are verified; on a mismatch nothing is stored. Other x-amz-checksum-* and x-amz-trailer are
         refused (501), and so is Content-Range (400): PATCH writes a range. `?upload=ID&part=N` stores a part of a multipart upload.
         `?xattr=NAME` (with `create` or `replace`) sets an extended attribute to the body. `trusted.bucketdb.tags` holds up to ten S3 object
-        tags as NAME=VALUE&NAME=VALUE, escaped as in a URL query.
+        tags as NAME=VALUE&NAME=VALUE, escaped as in a URL query. A key that needs a new directory with the name of a symbolic link, or of a
+        file that a mount has made, is refused (409).
       parameters:
+        - {$ref: "#/components/parameters/allowPairs"}
         - {$ref: "#/components/parameters/session"}
         - {$ref: "#/components/parameters/seq"}
         - {$ref: "#/components/parameters/ifMatch"}
@@ -147,6 +149,7 @@ paths:
         to a week. A directory (a key that ends in "/") cannot be renamed if the policy of either bucket has Deny statements for some
         objects (403).
       parameters:
+        - {$ref: "#/components/parameters/allowPairs"}
         - {$ref: "#/components/parameters/session"}
         - {$ref: "#/components/parameters/seq"}
         - {$ref: "#/components/parameters/ifMatch"}
@@ -1401,6 +1404,15 @@ paths:
         An unlinked file is reclaimed once no session has a reference to it.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/HoldRequest"}}}}
       responses: {"204": {description: Released}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/dirs/{inode}/keep:
+    parameters: [{$ref: "#/components/parameters/inode"}]
+    post:
+      tags: [files]
+      operationId: keepDir
+      x-mount-only: true
+      summary: Keep a directory when its last object is deleted
+      description: An implicit directory becomes explicit, and so has a key of its own. A mount asks this for its root. The read role suffices.
+      responses: {"204": {description: It is explicit}, default: {$ref: "#/components/responses/Problem"}}
   /fs/accessed:
     post:
       tags: [files]
@@ -2319,6 +2331,7 @@ paths:
 components:
   parameters:
     quotaGrant: {name: Quota-Grant, in: header, schema: {type: string}, description: "32 random hexadecimal digits that identify the client's grants, on any request by inode number; or none, to spend no grant. Such a client gets room_in wherever a quota applies, room only if the disks are low, and claims under a quota."}
+    allowPairs: {name: Allow-Pairs, in: header, schema: {type: boolean}, description: "create the key's directories even beside a symbolic link or a mount's file of the same name, as restores and imports do"}
     bucket: {name: bucket, in: path, required: true, schema: {type: string}}
     key: {name: key, in: path, required: true, schema: {type: string}, description: "the rest of the path, slashes included"}
     snapshot: {name: snapshot, in: path, required: true, schema: {type: string}}

@@ -170,6 +170,8 @@ type SetAttr struct {
 	Change               // of the size
 	// Precedes changes nothing but the chain of a noncurrent version. Since formats.History.
 	Precedes *Successor `cbor:"213,keyasint,omitempty"`
+	// StaysImplicit keeps a mode or an owner from making a directory explicit. Since formats.Rules25.
+	StaysImplicit bool `cbor:"253,keyasint,omitempty"`
 }
 
 func (c *SetAttr) attributes() int {

@@ -91,6 +91,9 @@ type PutDentry struct {
 	Unused Unused `cbor:"210,keyasint,omitzero"`
 	// Admit, for a new bucket, is applied with the name. Since formats.UserLimits.
 	Admit *control.AdmitBucket `cbor:"240,keyasint,omitempty"`
+	// SparesFile refuses a new directory if any file but Beside has its name. Since formats.Rules25.
+	SparesFile bool           `cbor:"253,keyasint,omitempty"`
+	Beside     object.InodeID `cbor:"254,keyasint,omitempty"`
 }
 
 // DropDentry drops a directory's name, if it still leads to that directory.

@@ -129,6 +129,8 @@ func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
 			d.failed = d.failed || len(id) != len(r.Writer)
 		case 217:
 			r.MayBeOpen = d.bool()
+		case 253:
+			r.ByMount = d.bool()
 		default:
 			d.failed = true
 		}

@@ -84,10 +84,12 @@ type HintedInode struct {
 	Hold *TxRef
 	// SavedAs has the name of that version, if the file is Saved.
 	SavedAs []object.Spot
+	// ByMount means that a mount has created the file.
+	ByMount bool
 }
 
 func (r *inodeRec) hinted() *HintedInode {
-	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer, r.Saving != nil, r.SavedAs != nil, r.Hold, r.SavedAs.spots()}
+	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer, r.Saving != nil, r.SavedAs != nil, r.Hold, r.SavedAs.spots(), r.ByMount}
 }
 
 // HintedInode returns an inode of the partition, or nil if there is none.

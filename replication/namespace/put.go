@@ -66,7 +66,9 @@ func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 		c.Delegated.Attr.setOnNew(&node)
 	}
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
-	r := s.storeNew(&node, &c.Body, s.spotIn(dir, c.Name))
+	r := s.newRecord(&node, &c.Body, s.spotIn(dir, c.Name))
+	r.ByMount = c.Mount && formats.Rules25.In(s.protocol)
+	s.storeInode(r)
 	if s.inRun {
 		s.bornHeld(r, dir.I.ID)
 	}
@@ -84,6 +86,13 @@ func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 
 // storeNew stores a new inode with its content. name is its path hint, or nil.
 func (s *state) storeNew(node *object.Inode, b *Body, name *object.Spot) *inodeRec {
+	r := s.newRecord(node, b, name)
+	s.storeInode(r)
+	return r
+}
+
+// newRecord is storeNew, but leaves it to the caller to store the record.
+func (s *state) newRecord(node *object.Inode, b *Body, name *object.Spot) *inodeRec {
 	s.attach(node, b)
 	if !node.Content.IsZero() && (b.Mixed || b.Made != node.Scheme) {
 		s.stray(node.ID)
@@ -91,7 +100,6 @@ func (s *state) storeNew(node *object.Inode, b *Body, name *object.Spot) *inodeR
 	s.describeNew(node)
 	r := &inodeRec{I: *node}
 	r.hint(name)
-	s.storeInode(r)
 	return r
 }
 
@@ -106,7 +114,7 @@ func (s *state) tmpfile(c *Tmpfile) *Result {
 	node.Inherit(&dir.I, c.Umasked)
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
 	s.describeNew(&node)
-	r := &inodeRec{I: node, Linkable: c.Linkable}
+	r := &inodeRec{I: node, Linkable: c.Linkable, ByMount: formats.Rules25.In(s.protocol)}
 	s.labelNameless(r)
 	s.storeInode(r)
 	s.trashed(garbageRec{Inode: node.ID, What: garbageInode})

@@ -104,6 +104,8 @@ type inodeRec struct {
 	// in every bucket of its label. Since formats.UnfinishedUsage.
 	MayBeOpen   bool `cbor:"217,keyasint,omitempty"`
 	CountsInAll bool `cbor:"218,keyasint,omitempty"`
+	// ByMount means that a mount has created the file. It never changes. Since formats.Rules25.
+	ByMount bool `cbor:"253,keyasint,omitempty"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with

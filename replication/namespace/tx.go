@@ -373,6 +373,11 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 		}
 		return r
 	}
+	if old == nil && c.SparesFile {
+		if bad := s.checkBeside(c); bad != nil {
+			return bad
+		}
+	}
 	if old != nil && !isDir {
 		if bad := s.lastLocked(old.Inode); bad != nil {
 			return bad

@@ -381,6 +381,11 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	if c.Explicit && r.Dead != nil {
 		return meet(r.Dead)
 	}
+	if c.setsPermissions() {
+		if bad := s.keepPermissions(r); bad != nil {
+			return bad
+		}
+	}
 	if c.Size != nil {
 		if _, bad := s.file(c.Inode); bad != nil {
 			return bad
@@ -555,6 +560,11 @@ func (s *state) setXattr(c *SetXattr) *Result {
 			r.I.SetACL(list)
 		} else {
 			r.I.Xattrs[c.Name] = c.Value
+		}
+	}
+	if c.ACL {
+		if bad := s.keepPermissions(r); bad != nil {
+			return bad
 		}
 	}
 	if c.Name == object.XattrACL {

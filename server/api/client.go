@@ -377,6 +377,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	setHolder(ctx, req.Header)
 	setGrant(ctx, req.Header)
 	k.setMount(ctx, req.Header)
+	setPairs(ctx, req.Header)
 	k.tellWays(ctx, req.Header.Add)
 	k.addTickets(ctx, req.Header.Add)
 	tracing.Inject(ctx, req.Header)

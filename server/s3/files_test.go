@@ -112,6 +112,21 @@ func TestFilesOfAMountAsObjects(t *testing.T) {
 	})
 }
 
+func TestKeyBelowASymlinkIsRefused(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.put("object", "x")
+		const says = "is a symbolic link"
+		f.check([]exchange{
+			{"PUT", "/box/current", "releases/1", []string{"X-Amz-Meta-Mode: 41471"}, 200, ""},
+			{"PUT", "/box/current/robots.txt", "x", nil, 400, says},
+			{"PUT", "/box/current/", "", nil, 400, says},
+			{"PUT", "/box/current/copy", "", []string{"X-Amz-Copy-Source: box/object"}, 400, says},
+			{"PUT", "/box/object/below", "x", nil, 200, ""},
+		}...)
+	})
+}
+
 func TestSymlinkOfS3FSIsASymlink(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t)

@@ -74,6 +74,16 @@ func (m *splitModel) name() string {
 
 func (m *splitModel) key() string { return m.name() + []string{"", "", "/in"}[m.rng.IntN(3)] }
 
+// byMount begins the content of the files that a mount has made.
+const byMount = "mount "
+
+// hides reports whether a key needs a new directory with the name of such a file.
+func (m *splitModel) hides(key string) bool {
+	name, below := strings.CutSuffix(key, "/in")
+	_, exists := m.keys[key]
+	return below && !exists && strings.HasPrefix(m.keys[name], byMount)
+}
+
 func (m *splitModel) change() {
 	t, n, ctx := m.t, m.n, m.t.Context()
 	key, other, value := m.key(), m.key(), fmt.Sprint(m.rng.Int())
@@ -86,6 +96,10 @@ func (m *splitModel) change() {
 		return succeeds
 	}
 	switch p := m.rng.IntN(100); {
+	case p < 40 && m.hides(key):
+		expect(PutSize(n, ctx, "box", key, 1), false, object.KindNotDirectory)
+	case p >= 52 && p < 66 && exists && m.hides(other):
+		expect(n.RenameObject(ctx, "box", key, "box", other, replication.RenameFlags{}), false, object.KindNotDirectory)
 	case p < 25:
 		MustPut(t, n, key, []byte(value))
 		m.keys[key] = value
@@ -106,13 +120,17 @@ func (m *splitModel) change() {
 		Must(t, n.RenameObject(ctx, "box", key, "box", other, replication.RenameFlags{Exchange: true}))
 		m.keys[key], m.keys[other] = m.keys[other], old
 	case p < 80 && exists && !taken && strings.Contains(key, "/") && strings.Contains(other, "/"):
-		Must(t, n.RenameObject(ctx, "box", strings.TrimSuffix(key, "in"), "box", strings.TrimSuffix(other, "in"), replication.RenameFlags{}))
+		err := n.RenameObject(ctx, "box", strings.TrimSuffix(key, "in"), "box", strings.TrimSuffix(other, "in"), replication.RenameFlags{})
+		if !expect(err, !m.hides(other), object.KindNotDirectory) {
+			return
+		}
 		m.keys[other] = old
 		delete(m.keys, key)
 		// A moved directory is explicit, so its marker has to go for it to vanish with its key.
 		Must(t, n.Delete(ctx, "box", strings.TrimSuffix(other, "in"), replication.Conditions{}))
 	case p < 90 && !strings.Contains(key, "/"):
 		_, isDir := m.keys[key+"/in"]
+		value = byMount + value
 		_, err := n.CreateWith(ctx, m.root, key, replication.NewNode{Mode: 0o644}, strings.NewReader(value), replication.WriteOptions{Size: int64(len(value))})
 		if expect(err, !exists && !isDir, object.KindExists) {
 			m.keys[key] = value

@@ -30,6 +30,9 @@ type Mutation struct {
 	Event string
 	// BypassGovernance lets the change override object locks in governance mode.
 	BypassGovernance bool
+	// AllowsPairs lets the change create a directory beside any file of the same name, as a copy of a
+	// bucket must.
+	AllowsPairs bool
 	// UnderKey, if set, makes a change in place conditional on that key naming the file.
 	UnderKey *ObjectKey
 	// InVersions marks a change that maintains noncurrent versions. It sees their hidden directory,

@@ -31,6 +31,7 @@ type Node interface {
 	Fingerprints(ctx context.Context, r *replication.Reader, off int64) ([]byte, error)
 	GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error)
 	Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error
+	KeepDir(ctx context.Context, dir object.InodeID) error
 	LatestNames(ctx context.Context, ino object.InodeID) ([]object.Spot, error)
 	NeedsSnap(ctx context.Context, file *object.Inode) (bool, error)
 	OpenInode(ctx context.Context, ino object.InodeID) (*replication.Reader, error)
@@ -80,6 +81,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/hold", rest.Urgent, rest.Read|rest.Scoped, s.addOpenRefs)
 	handle("POST", "/fs/release", rest.Urgent, rest.Read|rest.Scoped, s.dropOpenRefs)
 	handle("POST", "/fs/accessed", rest.Counted, rest.Read|rest.Scoped, s.accessed)
+	handle("POST", "/fs/dirs/:inode/keep", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.keepDir))
 	handle("POST", "/fs/dirs/:inode/room", rest.Urgent, rest.Write|rest.Scoped, rest.With(rest.Inode, s.reserve))
 	handle("GET", "/fs/contents", rest.Counted, rest.Read|rest.Scoped, s.smallFiles)
 	handle("GET", "/fs/usage", rest.Counted, rest.Read|rest.Scoped, s.usage)
@@ -257,6 +259,15 @@ func (s *Service) accessed(c *gin.Context) error {
 	reads = slices.DeleteFunc(reads, func(a replication.Access) bool { _, ok := slices.BinarySearch(inos, a.Inode); return !ok })
 	err = s.Node.Accessed(ctx, reads)
 	return s.IO.NoContent(c, object.WithOp(err, "accessed", "", ""))
+}
+
+// keepDir is POST /fs/dirs/:inode/keep.
+func (s *Service) keepDir(c *gin.Context, dir object.InodeID) error {
+	ctx, err := rest.Unconditional(c)
+	if err != nil {
+		return err
+	}
+	return s.IO.NoContent(c, object.WithOp(s.Node.KeepDir(ctx, dir), "keep", "", ""))
 }
 
 // addOpenRefs is POST /fs/hold. A file that the caller may not use counts as deleted.

@@ -127,6 +127,9 @@ func Mutation(c *gin.Context) (context.Context, replication.Conditions, error) {
 	if !t.Session.IsZero() {
 		ctx = replication.WithToken(ctx, t)
 	}
+	if c.GetHeader(api.HeaderAllowPairs) == "true" {
+		ctx = replication.WithPairs(ctx)
+	}
 	if t.Retry && strings.HasPrefix(c.FullPath(), "/fs/") {
 		ctx = replication.WithSameInodes(ctx)
 	}

@@ -89,7 +89,7 @@ func (im *importer) run(ctx context.Context) (Result, error) {
 	if im.History {
 		run = im.runHistory
 	}
-	err := run(ctx)
+	err := run(api.WithPairs(ctx))
 	if statusOf(err) == http.StatusForbidden {
 		err = cli.Advise(err, deniedAdvice)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -52,7 +53,8 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 		}
 	}
 	set := &namespace.SetAttr{Inode: dir, Mode: &want.Mode, UID: &want.UID, GID: &want.GID, Atime: &want.Atime, Mtime: &want.Mtime,
-		ContentType: &want.ContentType, Meta: want.Meta, SetMeta: true, Explicit: now.Implicit && !want.Implicit}
+		ContentType: &want.ContentType, Meta: want.Meta, SetMeta: true, Explicit: now.Implicit && !want.Implicit,
+		StaysImplicit: want.Implicit && r.Cluster.Uses(formats.Rules25)}
 	if want.Implicit && !now.Implicit { // which only a directory with entries can be
 		entries, err := live{r.Service}.names(ctx, dir, firstVisible, 1)
 		if err != nil {

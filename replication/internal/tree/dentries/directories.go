@@ -99,9 +99,10 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut txn.Mutation, p *paths.Lo
 			return err
 		}
 		// A side step must not consume the client's token. So no layer below repeats it if its leader stops.
-		made, err := ed.MakeDir(ctx, mut.Auxiliary(), p.Parent, name, node, part, p.Via, false)
+		put := namespace.PutDentry{Dir: p.Parent, Name: name, SparesFile: ed.SparesFiles(ctx, mut)}
+		made, err := ed.makeDir(ctx, mut.Auxiliary(), put, node, part, p.Via)
 		if object.IsKind(err, object.KindTimeout) && time.Since(began) < ed.Coord.Timeout() && ctx.Err() == nil {
-			made, err = ed.MakeDir(ctx, mut.Auxiliary(), p.Parent, name, node, part, p.Via, false)
+			made, err = ed.makeDir(ctx, mut.Auxiliary(), put, node, part, p.Via)
 		}
 		if err == nil {
 			resolver.EnterNew(p, made.ID)
@@ -148,7 +149,15 @@ func (ed *Editor) MakeDir(
 	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
 	via txn.Resolution, mount bool,
 ) (*object.Inode, error) {
-	dir = ed.Coord.FragmentOf(dir, name)
+	return ed.makeDir(ctx, mut, namespace.PutDentry{Dir: dir, Name: name, Mount: mount}, node, part, via)
+}
+
+// makeDir implements MakeDir. put has the name, and says which files may have it too.
+func (ed *Editor) makeDir(
+	ctx context.Context, mut txn.Mutation, put namespace.PutDentry, node object.Inode, part object.PartitionID, via txn.Resolution,
+) (*object.Inode, error) {
+	dir, name := ed.Coord.FragmentOf(put.Dir, put.Name), put.Name
+	put.Dir, put.Type, put.Admit = dir, object.TypeDirectory, mut.Admit
 	if err := ed.Inherit(ctx, &node, dir); err != nil {
 		return nil, err
 	}
@@ -160,12 +169,19 @@ func (ed *Editor) MakeDir(
 	defer done()
 	op := namespace.MakeDir{
 		Birth: namespace.Birth{Node: node, Hint: &object.Spot{Dir: dir, Name: name}, ForRemoval: mut.ForRemoval},
-		Name:  namespace.PutDentry{Dir: dir, Name: name, Type: object.TypeDirectory, Mount: mount, Admit: mut.Admit},
+		Name:  put,
 	}
 	if dir != object.RootInode {
 		op.Name.Inherits, op.Name.Like, op.Name.Home = true, node.Scheme, &node.Bucket
 	}
 	r, created, err := ed.commitDir(ctx, mut, op, part, via)
+	for r != nil && r.Elsewhere != 0 { // a file has the name, and may be replaced again and again
+		op.Name.Beside = r.Elsewhere
+		if err := ed.CheckBeside(ctx, r.Elsewhere, name); err != nil {
+			return nil, err
+		}
+		r, created, err = ed.commitDir(ctx, mut, op, part, via)
+	}
 	switch {
 	case err != nil:
 		return nil, err

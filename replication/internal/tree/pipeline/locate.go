@@ -113,6 +113,7 @@ func (a *attempt) commitAt(ctx context.Context, mut txn.Mutation, s Step, l *pat
 			return nil, a.Paths.ConfirmRefusal(ctx, l, err)
 		}
 	}
+	mut.AllowsPairs = mut.AllowsPairs || s.Import != nil
 	return a.Dentries.WithParents(ctx, mut, l, near, func() (*namespace.Result, error) {
 		r, err := a.commitWithBody(ctx, mut, s.atLocation(l))
 		if s.Marks && r == nil && object.IsKind(err, object.KindNotFound) {

@@ -57,7 +57,7 @@ func (svc *Service) renameDir(ctx context.Context, mut txn.Mutation, rn Request,
 	var replaced object.InodeID
 	r, err := svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
 		return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, plan: func() (tx txn.Transaction, err error) {
-			tx, replaced, err = svc.planMove(ctx, rn, e)
+			tx, replaced, err = svc.planMove(ctx, mut, rn, e)
 			return tx, err
 		}})
 	})
@@ -77,7 +77,7 @@ func (svc *Service) MoveDir(ctx context.Context, mut txn.Mutation, dir object.In
 	svc.route(&rn)
 	return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e,
 		plan: func() (txn.Transaction, error) {
-			tx, _, err := svc.planMove(ctx, rn, e)
+			tx, _, err := svc.planMove(ctx, mut, rn, e)
 			return tx, err
 		}})
 }
@@ -109,7 +109,9 @@ func (svc *Service) againIfMoved(ctx context.Context, dir object.InodeID, name s
 }
 
 // planMove returns the transaction that moves a directory's name, and the directory that it replaces, or 0.
-func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry) (tx txn.Transaction, replaced object.InodeID, _ error) {
+func (svc *Service) planMove(
+	ctx context.Context, mut txn.Mutation, rn Request, e *namespace.Entry,
+) (tx txn.Transaction, replaced object.InodeID, _ error) {
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	switch {
 	case err != nil:
@@ -120,7 +122,13 @@ func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry
 		return tx, 0, object.Errorf(object.KindExists, "the destination already exists")
 	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
-		Look: !rn.flags.NoReplace, Renamed: true}
+		Look: !rn.flags.NoReplace, Renamed: true, SparesFile: rn.Via.ByKey() && svc.Dentries.SparesFiles(ctx, mut)}
+	if put.SparesFile && old != nil && sub == nil {
+		if err := svc.Dentries.CheckBeside(ctx, old.Inode, rn.NewName); err != nil {
+			return tx, 0, err
+		}
+		put.Beside = old.Inode
+	}
 	tx = txn.Transaction{
 		Operations: []txn.Operation{rn.SourceIntent(e)},
 		Decider:    rn.target.Partition(),
