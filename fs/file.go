@@ -50,7 +50,13 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	if mapped && f.mayGetLatePages(h) {
 		defer f.latePages.begin(len(data))()
 	}
-	w := kernel.Write{File: h.cached, In: in, Data: data, Appended: in.Flags&syscall.O_APPEND != 0 && !mapped}
+	w := kernel.Write{File: h.cached, In: in, Data: data}
+	if !mapped {
+		var st fuse.Status
+		if w.Appended, st = f.isAppend(h, in); st != fuse.OK {
+			return 0, st
+		}
+	}
 	w.Uncache = w.Appended && !h.direct
 	change := content.Write{Off: int64(in.Offset), Data: data, Append: w.Appended, Mapped: mapped, Admit: w.Admit}
 	if !mapped { // a page has no caller

@@ -21,6 +21,7 @@ type handle struct {
 	opener   uint32 // the opening thread; 0 if it is in another PID namespace
 	noAtime  bool   // opened with O_NOATIME, or a noncurrent version
 	commits  bool   // each change is durable before it returns; see commitsFor
+	writes   writeInspector
 }
 
 // dirHandle is one open of a directory.

@@ -76,7 +76,7 @@ func (f *filesystem) reopen(from *client.Inheritance, v journal.Opened) any {
 	if h.countAppender(1); !h.direct && v.Flags&syscall.O_ACCMODE != syscall.O_WRONLY {
 		h.cached.AddReader(v.Opener)
 	}
-	h.cached.NoteInherited()
+	f.kernel.NoteInherited(h.cached)
 	return h
 }
 

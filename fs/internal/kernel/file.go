@@ -34,7 +34,8 @@ func (k *Kernel) Open(of *content.File) *File {
 	defer k.table.mu.Unlock()
 	if k.table.open[of.ID] == nil {
 		k.table.open[of.ID] = &File{File: of}
-		k.table.ensure(of.ID)
+		n := k.table.ensure(of.ID)
+		n.ends = sizeRange{n.minSize, n.maxSize}
 	}
 	k.table.open[of.ID].handles++
 	return k.table.open[of.ID]
@@ -113,10 +114,12 @@ func (w *Write) span() dirty.Span {
 
 func (w *Write) isDirect() bool { return w.In.WriteFlags&fuse.WRITE_LOCKOWNER != 0 }
 
+func (w *Write) isMapped() bool { return w.In.WriteFlags&fuse.WRITE_CACHE != 0 }
+
 // Admit is that of content.Write.
 func (w *Write) Admit(size int64) (skip dirty.Span) {
 	at := w.span()
-	if w.In.WriteFlags&fuse.WRITE_CACHE != 0 {
+	if w.isMapped() {
 		return w.File.pages.beginWriteback(at)
 	}
 	// The kernel keeps a page that the write fills, and one that it had before. That is the last page,
@@ -145,14 +148,15 @@ func (k *Kernel) AfterWrite(caller context.Context, ops *op.Runner, w *Write) er
 			}
 		}
 	}
-	k.NoteGrown(w.File, w.span().To)
+	k.table.noteWritten(w)
 	return nil
 }
 
 // AfterFailedWrite precedes the reply to a write that has failed, perhaps after Admit and AfterWrite. The
 // kernel keeps its size.
 func (k *Kernel) AfterFailedWrite(w *Write) {
-	k.table.noteShortRead(w.File.ID, w.File.State().Stored.Size) // undoes NoteGrown
+	k.table.noteShortRead(w.File.ID, w.File.State().Stored.Size) // undoes noteWritten
+	k.table.forgetEnds(w.File)
 	if w.late != nil {
 		w.File.pages.endWrite()
 		k.dropPages(w.File.ID)

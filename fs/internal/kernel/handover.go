@@ -38,6 +38,7 @@ func (t *table) setSizes(ino object.InodeID, n *node, least, most int64) {
 		n.minSize, n.maxSize = least, most
 		t.save(ino, n)
 	}
+	n.widenEnds()
 }
 
 // saveQueued records whether the invalidation of a name is queued. A successor could not derive that for
@@ -106,8 +107,10 @@ func (t *table) reissue(latest moment) {
 	}
 }
 
-// NoteInherited records that any of the file's pages may have been read from a predecessor just now.
-func (fl *File) NoteInherited() {
+// NoteInherited records that any of a file's pages may have been read from a predecessor just now, and
+// that a write which it has counted may be sent again.
+func (k *Kernel) NoteInherited(fl *File) {
+	k.table.forgetEnds(fl)
 	fl.pages.mu.Lock()
 	defer fl.pages.mu.Unlock()
 	fl.pages.fetched = dirty.Span{To: math.MaxInt64}

@@ -26,6 +26,7 @@ type node struct {
 	maxSize int64     // the largest
 	perms   [3]uint32 // the mode, owner and group last sent to the kernel
 	record  journal.Record
+	ends    sizeRange // the sizes that it may have had since the last write to the open file
 
 	quietUntil  time.Time // until when a GETATTR is expected, or its reply is in flight
 	sizeAwaited bool      // that GETATTR has not been answered
@@ -130,6 +131,7 @@ func (k *Kernel) noteReply(i *object.Inode) {
 		n.minSize, n.maxSize, n.perms = min(n.minSize, i.Size), max(n.maxSize, i.Size), perms
 		k.table.save(i.ID, n)
 	}
+	n.widenEnds()
 }
 
 // mayShrink reports whether the kernel may have a larger size than i's.

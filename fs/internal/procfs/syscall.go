@@ -21,8 +21,11 @@ const amd64Open = 2 // other architectures have only openat
 type Call string
 
 // CurrentCall returns the call in which a thread waits. That needs the right to trace the thread.
-func CurrentCall(thread uint32) Call {
-	for start := time.Now(); time.Since(start) < sleepWait; time.Sleep(sleepPoll) {
+func CurrentCall(thread uint32) Call { return awaitCall(thread, sleepWait) }
+
+// awaitCall is CurrentCall for a thread that may take some time to fall asleep.
+func awaitCall(thread uint32, limit time.Duration) Call {
+	for start := time.Now(); time.Since(start) < limit; time.Sleep(sleepPoll) {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
 		if call := Call(text); call.number() >= 0 {
 			return call
