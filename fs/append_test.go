@@ -19,7 +19,7 @@ func inEachWriteMode(t *testing.T, flags int, test func(t *testing.T, f *os.File
 	need.Root(t) // to trace itself whatever Yama says
 	for name, set := range map[string]func(*fs.Options){"default": nil, "export": export,
 		"writeback": func(o *fs.Options) { o.Writeback, o.Backend = true, o.Backend.(nodeClient).REST },
-		"direct": func(o *fs.Options) { o.DirectIO = true }} {
+		"direct":    func(o *fs.Options) { o.DirectIO = true }} {
 		t.Run(name, func(t *testing.T) {
 			dir, cluster, _ := mount(t, set)
 			ino := cluster.PutRaw(root(t, cluster), "log", []byte("0123456789"))

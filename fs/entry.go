@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/notify"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -57,7 +58,7 @@ func (f *filesystem) fillEntry(out *fuse.EntryOut, e client.Entry) {
 	f.opts.convertAttr(&out.Attr, e.Inode)
 	out.SetAttrTimeout(e.AttrTTL)
 	if out.NodeId = f.kernel.NodeID(e.Inode.ID); out.NodeId != fuse.FUSE_ROOT_ID {
-		out.Generation = 1 // inode IDs are never reused
+		out.Generation = notify.Generation
 	}
 }
 

@@ -27,6 +27,9 @@ func (f *filesystem) isServer(thread uint32) bool {
 	return f.commitsFor(thread) && procfs.Visible(thread)
 }
 
+// breaksLeases reports whether the changes of other clients break the kernel's leases. A snapshot has none.
+func (f *filesystem) breaksLeases() bool { return f.opts.Export && f.client.Snapshot == nil }
+
 // ExportWarnings returns a sentence for each setting of this machine that harms the NFS clients of a mount
 // with Export, and that the mount cannot change. The mount also logs each when it appears.
 func (o Options) ExportWarnings() []string { return o.exportWarnings(os.DirFS("/proc")) }
@@ -38,10 +41,6 @@ func (o Options) exportWarnings(proc iofs.FS) (warnings []string) {
 	has := func(file, word string) bool {
 		text, _ := iofs.ReadFile(proc, file) // a file that is missing has no word
 		return slices.Contains(strings.Fields(string(text)), word)
-	}
-	if has("sys/fs/leases-enable", "1") && !has("fs/nfsd/versions", "-4") {
-		warnings = append(warnings, "fs.leases-enable is 1, so NFS 4 clients get delegations and miss the changes of other mounts; "+
-			"before you export over NFS 4, run: sysctl fs.leases-enable=0")
 	}
 	if has("fs/nfsd/versions", "+3") && !has("fs/nfsd/threads", "0") && !o.LocalLocks {
 		warnings = append(warnings, "the NFS server offers NFS 3, whose locks the kernel cannot pass to the cluster, so they fail with ENOLCK; "+

@@ -24,18 +24,17 @@ func export(o *fs.Options) { o.Export = true }
 
 func TestExportWarnings(t *testing.T) {
 	for _, c := range []struct {
-		leases, versions, threads string
-		localLocks                bool
-		want                      string
+		versions, threads string
+		localLocks        bool
+		want              string
 	}{
-		{leases: "1", want: "fs.leases-enable"},
-		{leases: "0"},
-		{leases: "1", versions: "+3 -4 -4.1", threads: "8", localLocks: true},
-		{leases: "0", versions: "-3 +4 +4.1", threads: "8"},
-		{leases: "0", versions: "+3 +4 +4.1", threads: "0"},
-		{leases: "0", versions: "+3 +4 +4.1", threads: "8", want: "--local-locks"},
+		{},
+		{versions: "+3 -4 -4.1", threads: "8", localLocks: true},
+		{versions: "-3 +4 +4.1", threads: "8"},
+		{versions: "+3 +4 +4.1", threads: "0"},
+		{versions: "+3 +4 +4.1", threads: "8", want: "--local-locks"},
 	} {
-		proc := mapfs.MapFS{"sys/fs/leases-enable": {Data: []byte(c.leases + "\n")}}
+		proc := mapfs.MapFS{}
 		if c.versions != "" {
 			proc["fs/nfsd/versions"], proc["fs/nfsd/threads"] = &mapfs.MapFile{Data: []byte(c.versions + "\n")}, &mapfs.MapFile{Data: []byte(c.threads + "\n")}
 		}

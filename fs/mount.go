@@ -35,7 +35,7 @@ type Server struct {
 	dir        string
 	connection uint32
 	mark       *os.File                // of procfs.MarkServing; may be nil
-	replayer   *notify.Replayer        // nil without Options.Notify
+	replayer   *notify.Replayer        // nil unless the mount replays changes
 	failure    atomic.Pointer[failure] // not nil once the mount fails every call
 
 	patient atomic.Bool // the last flush outlasts an outage; see AwaitStored
@@ -152,7 +152,7 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 	f := newFilesystem(o, t, disk, origin, j, s.fail)
 	s.fs, f.journalFile = f, files[journalFile]
 	d := device.Options{Device: files[keeper.DeviceFile], Slots: files[slotsFile], Mount: mountOptions(o), Refuse: f.formerReplayers.inherit(j), Log: o.Logger}
-	d.Handler, s.replayer = withNotify(f, readOnlyGuard{withSnapshots(f, withVersions(f)), t.Snapshot != nil})
+	d.Handler, s.replayer = withNotify(f, readOnlyGuard{withSnapshots(f, withVersions(f)), t.Snapshot != nil, o.ReadOnly && o.Export})
 	if d.Mount.EnableSymlinkCaching = origin.CachesLinks; origin.Init != "" {
 		d.Init, d.Mount.DisabledCapabilities = []byte(origin.Init), ^origin.Capabilities
 	} else if origin.TracksPages && !o.Export { // an export's reads must not wait for an event

@@ -21,20 +21,23 @@ import (
 // sixteenth of MemoryBytes.
 const indexedNameBytes = 256
 
-// withNotify returns inner and no Replayer, unless the mount has Options.Notify.
+// withNotify returns inner and no Replayer, unless the mount has Options.Notify or breaks leases.
 func withNotify(f *filesystem, inner fuse.RawFileSystem) (fuse.RawFileSystem, *notify.Replayer) {
-	if !f.opts.Notify {
+	if !f.opts.Notify && !f.breaksLeases() {
 		return inner, nil
 	}
 	dir, _ := filepath.Abs(f.opts.Dir) // after an error, Start fails
-	f.kernel.Gate = &kernel.Gate{}
 	mount := &notifyMount{inodes: f.client.Inodes, events: f.client.Events, kernel: f.kernel}
 	r := notify.New(notify.Options{Dir: dir, Root: f.client.Root.ID, Cluster: f.client.Reader(), Mount: mount, Begin: f.client.Ops.Begin,
+		Inotify: f.opts.Notify, Leases: f.breaksLeases(), ReadOnly: f.opts.ReadOnly,
 		MaxNames: int(f.opts.MemoryBytes / 16 / indexedNameBytes), Log: f.kernel.Log, Metrics: f.client.Metrics.Registry,
 		OnThread: func(id uint32) {
 			f.journal.Put(new(journal.Record), &journal.Replayer{Process: os.Getpid(), Thread: int(id)})
 		}})
-	f.client.Events.Observe, f.client.Pipeline.BeginRevision = r.Observe, r.BeginRevision
+	f.client.Events.Observe = r.Observe
+	if f.opts.Notify { // breaking a lease takes no inode's lock
+		f.kernel.Gate, f.client.Pipeline.BeginRevision = &kernel.Gate{}, r.BeginRevision
+	}
 	guard := &replayGuard{RawFileSystem: inner, f: f, replayer: r}
 	guard.issued.Store(rand.Uint64()) // the kernel may still have a predecessor's
 	return guard, r
@@ -63,6 +66,10 @@ func (m *notifyMount) IsWriting(ino object.InodeID) bool        { return m.inode
 func (m *notifyMount) IsSettled() bool                          { return m.events.IsIdle() && m.kernel.IsIdle() }
 func (m *notifyMount) Evict(ino object.InodeID) bool            { return m.kernel.Evict(ino) }
 func (m *notifyMount) Exclude(inos ...object.InodeID) func()    { return m.kernel.Gate.Exclude(inos...) }
+
+func (m *notifyMount) IsOpen(ino object.InodeID) bool { return m.kernel.IsOpen(ino) }
+
+func (m *notifyMount) OpenFiles() []object.InodeID { return m.kernel.OpenFiles() }
 
 func (m *notifyMount) IsOwn(p object.PartitionID, index uint64) bool {
 	return m.events.IsOwnEntry(p, index)

@@ -138,6 +138,9 @@ func (g *replayGuard) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name s
 		return g.RawFileSystem.GetXAttr(cancel, in, name, dest)
 	}
 	all, err := g.f.client.XattrsFor(g.replayer.Context(), g.f.inodeID(in.NodeId), name)
+	if err != nil && g.replayer.IsBreaking() {
+		return 0, fuse.EACCES // the file may be gone; root overrides this error, and the kernel does not cache it
+	}
 	if err != nil {
 		return 0, statusOfInode(err)
 	}

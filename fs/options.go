@@ -92,7 +92,8 @@ type Options struct {
 
 	// Export prepares the mount for the kernel's NFS server and for Samba. It implies AllowOther,
 	// caches names and attributes only under delegations, and commits each change of the NFS server
-	// before it returns. It excludes Writeback and a positive CacheTTL. See also ExportWarnings.
+	// before it returns. As root, it breaks the kernel's leases on the files that other clients change.
+	// It excludes Writeback and a positive CacheTTL. See also ExportWarnings.
 	Export bool
 
 	// Versions adds an unlisted, read-only .versions to every directory, with the noncurrent

@@ -11,10 +11,13 @@ import (
 type readOnlyGuard struct {
 	fuse.RawFileSystem
 	syntheticRoot bool // a snapshot is mounted, which a remount must not make writable
+	// readOnlyExport extends the guard to all nodes. To break leases, such a mount has a writable
+	// superblock, which a bind mount could otherwise expose.
+	readOnlyExport bool
 }
 
 func (g readOnlyGuard) unlessSynthetic(do func() fuse.Status, ids ...uint64) fuse.Status {
-	if g.syntheticRoot || slices.ContainsFunc(ids, isSynthetic) {
+	if g.syntheticRoot || g.readOnlyExport || slices.ContainsFunc(ids, isSynthetic) {
 		return fuse.EROFS
 	}
 	return do()
@@ -30,7 +33,7 @@ func (g readOnlyGuard) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name st
 }
 
 func (g readOnlyGuard) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	if isSynthetic(in.NodeId) && (in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0) {
+	if (g.readOnlyExport || isSynthetic(in.NodeId)) && (in.Flags&syscall.O_ACCMODE != syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0) {
 		return fuse.EROFS
 	}
 	return g.RawFileSystem.Open(cancel, in, out)

@@ -99,8 +99,8 @@ func (c nfsClients) locks(t *testing.T) {
 			t.Error("a lock of NFS 3 does not fail with ENOLCK")
 		}
 		check(t, harness.Poll(t.Context(), time.Minute, func() error {
-			if log := c.mounts["a"].Log(1 << 20); !strings.Contains(log, "--local-locks") || !strings.Contains(log, "fs.leases-enable") {
-				return errors.New("the mount has not warned of both settings")
+			if !strings.Contains(c.mounts["a"].Log(1<<20), "--local-locks") {
+				return errors.New("the mount has not warned of the locks")
 			}
 			return nil
 		}))

@@ -51,6 +51,17 @@ func (k *Kernel) Release(fl *File) {
 	}
 }
 
+// IsOpen reports whether the kernel has a handle of a file.
+func (k *Kernel) IsOpen(ino object.InodeID) bool { return k.table.file(ino) != nil }
+
+// OpenFiles returns all such files.
+func (k *Kernel) OpenFiles() (open []object.InodeID) {
+	for _, fl := range k.table.files() {
+		open = append(open, fl.ID)
+	}
+	return open
+}
+
 // BeforeOpen precedes the reply to an open of n. The kernel drops the pages only after that reply,
 // and a concurrent open could be told to keep them before then.
 func (k *Kernel) BeforeOpen(ctx context.Context, fl *File, n *object.Inode, truncated bool) error {

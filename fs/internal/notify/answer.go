@@ -21,6 +21,7 @@ const (
 	Rename           // RENAME
 	Write            // OPEN and FALLOCATE
 	Touch            // REMOVEXATTR
+	Break            // an OPEN that is refused, if the kernel gets that far
 )
 
 // call is a system call of the thread.
@@ -72,6 +73,9 @@ func (r *Replayer) Destination() (object.Spot, object.InodeID) {
 // from now until the call ends.
 func (r *Replayer) Lookup(at object.Spot) Answer {
 	k := r.current()
+	if k.op == Break { // the kernel has forgotten the file, so it has no lease
+		return Decline
+	}
 	if k.op != Make && k.op != Remove && k.op != Rename {
 		return Truth
 	}
@@ -154,6 +158,9 @@ func (r *Replayer) ExpectsName(op Op, from, at object.Spot) (expected bool) {
 	})
 	return expected
 }
+
+// IsBreaking reports whether the call in progress is to break a lease.
+func (r *Replayer) IsBreaking() bool { return r.current().op == Break }
 
 // ExpectsInode is ExpectsName for Write and Touch.
 func (r *Replayer) ExpectsInode(op Op, ino object.InodeID) bool {

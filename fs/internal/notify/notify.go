@@ -1,5 +1,5 @@
-// Package notify makes inotify report the changes of other clients. It replays each one through the
-// kernel, as a system call that the mount answers without changing anything. See DESIGN.md.
+// Package notify makes the changes of other clients raise inotify events and break leases. It replays each
+// one through the kernel, as a system call that the mount answers without changing anything. See DESIGN.md.
 package notify
 
 import (
@@ -28,6 +28,9 @@ const (
 	maxOwnAttrs = 4096
 )
 
+// Generation is that of every file of the cluster in the kernel. Inode IDs are never reused.
+const Generation = 1
+
 // Cluster is what a Replayer reads of the cluster.
 type Cluster interface {
 	Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error)
@@ -42,6 +45,9 @@ type Mount interface {
 	Has(object.InodeID) bool
 	HasDir(object.InodeID) bool
 	Dirs() []object.InodeID
+	// IsOpen reports whether a file of the cluster is open. OpenFiles returns all such files.
+	IsOpen(object.InodeID) bool
+	OpenFiles() []object.InodeID
 	// NamesOf returns the names under which the kernel was given an inode, the latest last.
 	NamesOf(object.InodeID) []object.Spot
 	// IsOwn reports whether a response has shown that this mount made a log entry.
@@ -64,6 +70,11 @@ type Options struct {
 	Root    object.InodeID
 	Cluster Cluster
 	Mount   Mount
+	// Inotify and Leases say what the replay is for.
+	Inotify, Leases bool
+	// ReadOnly says that the mount is. With Leases, Start makes its superblock writable, so the mount itself
+	// must refuse all changes.
+	ReadOnly bool
 	// Begin returns the context of requests to the cluster, which ends with the caller's.
 	Begin func(caller context.Context) (context.Context, func())
 	// OnThread, if not nil, gets the ID of the replaying thread before that makes a change.
@@ -93,6 +104,8 @@ type Replayer struct {
 	queue    queue
 	index    index
 	rescans  rescans
+	breaks   bool // of leases: it is wanted, and has not proved impossible
+	stale    map[object.InodeID]*staleLease
 	changing map[object.InodeID]int // local requests in flight
 	ownAttrs *simplelru.LRU[logEntry, struct{}]
 	call     *call // the system call in progress
@@ -103,6 +116,7 @@ type Replayer struct {
 // New returns a Replayer that queues events. Call Start once the mount serves requests.
 func New(o Options) *Replayer {
 	r := &Replayer{Options: o, wake: wait.NewSignal(), queue: newQueue(), index: newIndex(o.MaxNames), changing: map[object.InodeID]int{},
+		breaks: o.Leases, stale: map[object.InodeID]*staleLease{},
 		replayed: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_notify_calls_total",
 			Help: "System calls that reported another client's change to inotify."}),
 		missed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_mount_notify_missed_total",
@@ -112,15 +126,24 @@ func New(o Options) *Replayer {
 	for _, reason := range []string{"gap", "overflow", "unnamed", "removed", "error"} {
 		r.missed.WithLabelValues(reason) // start at 0, so that the first is an increase
 	}
-	o.Metrics.MustRegister(r.replayed, r.missed)
+	if o.Inotify {
+		o.Metrics.MustRegister(r.replayed, r.missed)
+	}
 	return r
 }
 
-// Start launches the thread. It fails unless the mount can recognize that thread's requests.
+// Start launches the thread. With Inotify, it fails unless the mount can recognize that thread's requests.
+// If it cannot break leases it only warns, since the machine may grant none.
 func (r *Replayer) Start() error {
 	r.thread.start()
-	if err := r.thread.do(r.probe); err != nil {
-		r.thread.stop()
+	err := r.thread.do(r.probe)
+	if r.Leases {
+		r.startLeases(err)
+	}
+	if err != nil {
+		if r.thread.stop(); !r.Inotify {
+			return nil
+		}
 		return fmt.Errorf("cannot replay changes for inotify: %w", err)
 	}
 	if r.OnThread != nil {
@@ -167,9 +190,18 @@ func (r *Replayer) BeginChange(ino object.InodeID) (end func()) {
 	}
 }
 
+// isChanging reports whether a local request on an inode awaits its response. Ask this before isOwn, which
+// knows of the change by the time that this ends. The caller holds the lock.
+func (r *Replayer) isChanging(ino object.InodeID) bool {
+	return r.changing[ino] > 0 || r.Mount.IsWriting(ino)
+}
+
 // NoteOwnAttrs follows a local change of attributes whose response did not identify its log entry.
 // If another client's has come since, the local one is reported in its place.
 func (r *Replayer) NoteOwnAttrs(caller context.Context, ino object.InodeID) {
+	if !r.Inotify { // a lease is not worth a request
+		return
+	}
 	ctx, done := r.Begin(caller)
 	defer done()
 	if n, err := r.Cluster.GetAttr(ctx, ino); err == nil {

@@ -106,7 +106,12 @@ func (q *queue) involve(entry logEntry, inos ...object.InodeID) {
 func (r *Replayer) Observe(e api.Event, own bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.breaks && !own {
+		r.observeLeases(e)
+	}
 	switch {
+	case !r.Inotify:
+		return
 	case e.Kind == api.EventGap:
 		r.lose("gap")
 	case e.Kind == api.EventEntry:

@@ -33,7 +33,7 @@ var (
 // run replays changes until Stop.
 func (r *Replayer) run() {
 	for r.ctx.Err() == nil {
-		idle := r.rescan()
+		idle := min(r.breakLeases(), r.rescan())
 		var c *change
 		r.locked(func() {
 			if len(r.queue.items) > 0 {
@@ -69,7 +69,7 @@ func (r *Replayer) takeWhenReady(c *change) *change {
 		return nil
 	case !c.isName():
 		r.await(c.arrived.Add(ownWait), func() bool {
-			busy := r.changing[c.ino] > 0 || r.Mount.IsWriting(c.ino) // first: a response ends this after IsOwn knows it
+			busy := r.isChanging(c.ino)
 			c.edits = slices.DeleteFunc(c.edits, r.isOwn)
 			return !busy || len(c.edits) == 0
 		})

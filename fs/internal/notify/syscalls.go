@@ -57,7 +57,7 @@ func (r *Replayer) perform(ctx context.Context, k *call, syscall func() error) e
 	if r.call = nil; err != nil {
 		return cmp.Or(k.err, err)
 	}
-	if k.op != walk {
+	if k.op != walk && k.op != Break {
 		r.replayed.Inc()
 	}
 	return nil
