@@ -128,6 +128,9 @@ func (d descriptor) write(op model.Op, offset int64, data string, sync bool) *mo
 		if object.IsKind(err, object.KindQuota) && d.site.isRefusal(err) {
 			d.refused, err = true, nil
 		}
+		if d.accepted != nil {
+			d.accepted()
+		}
 		return d.close(err, sync)
 	})
 	return c

@@ -239,7 +239,7 @@ func (e *episode) startOthers(victim *mount, tasks []feature, waits bool) {
 }
 
 // startVictim starts a program, and returns a channel that is closed when the fault is due: after some
-// of its changes. It goes on with more of those, and then with all tasks.
+// of its changes, or within one. It goes on with more of those, and then with all tasks.
 func (e *episode) startVictim(m *mount, tasks []feature) <-chan struct{} {
 	p, due, left := e.newProgram(m), make(chan struct{}), 2+e.rng.IntN(9)
 	strike := sync.OnceFunc(func() {
@@ -250,6 +250,10 @@ func (e *episode) startVictim(m *mount, tasks []feature) <-chan struct{} {
 		if left--; left == 0 {
 			strike()
 		}
+	}
+	if oneIn(e.rng, 2) && !m.writeback || oneIn(e.rng, 8) { // the fault then meets unflushed data
+		p.accepted, p.changed = p.changed, nil
+		left = 1 + e.rng.IntN(3)
 	}
 	e.programs.Go(func() {
 		deck := weighted(e.swarm, mountTasks)

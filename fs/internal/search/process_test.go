@@ -16,8 +16,8 @@ type process struct {
 	references []object.InodeID
 	// refused is set once the quota has refused a call.
 	refused bool
-	// changed, if not nil, is called after each change.
-	changed func()
+	// changed, if not nil, is called after each change, and accepted between a write and its close.
+	changed, accepted func()
 }
 
 func (*process) IsRoot() bool                 { return true }
