@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestHandoverKeepsWhatIsOpen(t *testing.T) {
@@ -279,8 +280,9 @@ func TestUpgradeThatMustFlushIsRefusedWhileDataCannotBeStored(t *testing.T) {
 	check(t, os.WriteFile(m.Dir+"/f", []byte("old"), 0o644))
 	f, data, c := openUntilEnd(t, m.Dir+"/f", os.O_RDWR), bytes.Repeat([]byte("new!"), 1<<19), client(t, n, api.ClientOptions{})
 	writeText(t, f, string(data))
-	_, err := c.SetQuota(t.Context(), bucket, api.Quota{Bytes: 1 << 10})
+	b, err := c.SetQuota(t.Context(), bucket, api.Quota{Bytes: 1 << 10})
 	check(t, err)
+	takeGrace(t, c, object.InodeID(b.Root))
 	wantFailure(t, "an upgrade to another mode", m.tryUpgrade("--writeback"), "cannot store what programs have written")
 	m.upgrade()
 	_, err = c.SetQuota(t.Context(), bucket, api.Quota{})

@@ -11,11 +11,13 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -252,4 +254,19 @@ func TestCapacityOfACluster(t *testing.T) {
 	if sum := fillTogether(t, syscall.ENOSPC, 1<<20, atFull, beside); sum < 32<<20 {
 		t.Errorf("together they wrote %d bytes", sum)
 	}
+}
+
+// takeGrace keeps all that a new quota allows for accepted data, until the test ends, so that a mount gets none.
+func takeGrace(t *testing.T, c *api.Client, bucket object.InodeID) {
+	take := func() error {
+		return errorOf(c.ReserveFiles(t.Context(), bucket, api.ReserveRequest{Least: 1 << 30, Most: 1 << 30, Accepted: true}))
+	}
+	check(t, take())
+	var renewing sync.WaitGroup
+	t.Cleanup(renewing.Wait)
+	renewing.Go(func() {
+		for wait.Sleep(t.Context(), time.Second) == nil {
+			_ = take() // the test fails if the grant lapses
+		}
+	})
 }

@@ -69,6 +69,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "settings", write: writeRepairRate, verify: verifyRepairRate},
 		{name: "growth", write: writeGrowth, verify: verifyGrowth},
 		{name: "version-edits", write: writeVersionEdits, verify: verifyVersionEdits},
+		{name: "succession", write: writeSuccession, verify: verifySuccession, tryEarly: trySuccession, needs: formats.Rules25},
 		{name: "mount-retention", write: writeMountRetention, verify: verifyMountRetention},
 		{name: "encrypted-arrivals", write: writeEncryptedArrivals, verify: verifyEncryptedArrivals},
 		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},

@@ -71,6 +71,11 @@ func (n *Node) Snap(ctx context.Context, ino, dir object.InodeID, name string) e
 	return n.files.Snapshot(ctx, ino, dir, name)
 }
 
+// SnapLocked keeps a locked file's content and lock as a version, so that the file can be changed in place.
+func (n *Node) SnapLocked(ctx context.Context, ino, dir object.InodeID, name string) error {
+	return n.files.SnapshotLocked(ctx, ino, dir, name)
+}
+
 // DeleteMarked is Delete as in S3: in a versioned bucket it adds a delete marker.
 func (n *Node) DeleteMarked(ctx context.Context, bucket, key string, c Conditions) (marker string, err error) {
 	return n.objects.DeleteWithMarker(ctx, mutationOf(ctx), bucket, key, c)

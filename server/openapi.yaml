@@ -1037,7 +1037,9 @@ paths:
         Sets the client's reservation, for 10 seconds; 0 releases it. Under a quota it is a grant, which belongs to the user and to the secret in
         Quota-Grant or else the session. The client's writes spend it through any node, and no quota refuses them until it is used up.
         Disk space is reserved only at this node, and by a user with only some buckets only up to half of what is free.
-      parameters: [{$ref: "#/components/parameters/quotaGrant"}]
+      parameters:
+        - {$ref: "#/components/parameters/quotaGrant"}
+        - {name: Quota-Accepted, in: header, schema: {type: boolean}, description: "the client has already accepted `least` bytes from its programs, which may then exceed a quota that is less than ten minutes old"}
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ReserveRequest"}}}}
       responses:
         "200": {description: The current reservation, content: {application/json: {schema: {$ref: "#/components/schemas/Reservation"}}}}
@@ -1050,6 +1052,8 @@ paths:
       x-mount-only: true
       summary: Announce that a file is about to be changed in place
       description: A versioned bucket keeps the current content as a version, and a webhook is notified of the change under this name.
+      parameters:
+        - {name: locked, in: query, allowEmptyValue: true, schema: {type: string}, description: "only if the file has a retention or a legal hold: keep it as a version with that lock, and make the file a new version without one"}
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Snap"}}}}
       responses: {"204": {description: "The version is kept, or none is needed"}, default: {$ref: "#/components/responses/Problem"}}
   /fs/inodes/{inode}/seek:

@@ -26,6 +26,14 @@ type Quota struct {
 	// Creator is the user among whose buckets this one counts, even after its deletion. Since
 	// formats.UserLimits. An empty one must not change the digest of the settings, which is of JSON.
 	Creator string `cbor:"4,keyasint,omitempty" json:",omitempty"`
+	// Grace is for the data that mounts had accepted when Bytes was first set. Since formats.Rules25.
+	Grace Grace `cbor:"5,keyasint,omitzero" json:",omitzero"`
+}
+
+// Grace lets data that was accepted without a quota exceed a new one.
+type Grace struct {
+	Ceiling int64 `cbor:"1,keyasint"` // of the bucket's bytes
+	Until   int64 `cbor:"2,keyasint"` // Unix ns
 }
 
 // SetQuota gives a bucket a quota, or takes it away where it bounds nothing.

@@ -160,6 +160,8 @@ type SetAttr struct {
 	KeepCtime bool `cbor:"150,keyasint,omitempty"`
 	// Unlocked, with Born, has the change planned again if the file is locked. Since formats.VersionEdits.
 	Unlocked bool `cbor:"210,keyasint,omitempty"`
+	// Succeeds, with Born, ends the file's lock, which a copy gets in the same commit. Since formats.Rules25.
+	Succeeds bool `cbor:"231,keyasint,omitempty"`
 	// AwaitChange, with Born, is for Retained.Yields. Since formats.MountRetention.
 	AwaitChange bool `cbor:"211,keyasint,omitempty"`
 	// ForLink, with Born, refuses a file that LinkHere.Named would refuse. Since formats.VersionEdits.

@@ -91,3 +91,13 @@ func (s *state) completeCopy(id object.InodeID, file *object.Inode) {
 		s.storeInode(r)
 	}
 }
+
+// leaveLockToCopy ends the object lock of a file whose copy becomes the locked version. A file that has
+// got another link since the plan must keep it, for the version that it is under that key.
+func (r *inodeRec) leaveLockToCopy() *Result {
+	if r.I.Nlink != 1 {
+		return errReplan()
+	}
+	r.I.Retain, r.LockCopied = nil, false
+	return nil
+}

@@ -418,6 +418,9 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 	if (c.SetMeta || c.ContentType != nil || c.Mtime != nil) && s.isLocked(r, false) {
 		return locked()
 	}
+	if c.Succeeds && formats.Rules25.In(s.protocol) {
+		return r.leaveLockToCopy()
+	}
 	if c.Unlocked && s.isLocked(r, false) {
 		return errReplan()
 	}

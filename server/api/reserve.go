@@ -12,6 +12,9 @@ import (
 // in a request that is not to spend them. It has no prefix, so nodes without grants ignore it.
 const HeaderGrant, NoGrant = "Quota-Grant", "none"
 
+// HeaderAccepted is "true" for ReserveRequest.Accepted. It has no prefix either.
+const HeaderAccepted = "Quota-Accepted"
+
 type grantKey struct{}
 
 // WithGrant makes the calls with ctx those of a client that reserves all it writes or queues under a
@@ -39,6 +42,9 @@ func (c *Client) ReserveFiles(ctx context.Context, dir object.InodeID, want Rese
 	k, err := (&call{op: "reserve", method: "POST", path: "/fs/dirs/" + dir.String() + "/room", mutation: true}).withJSON(want)
 	if err != nil {
 		return r, err
+	}
+	if want.Accepted {
+		k.set(HeaderAccepted, "true")
 	}
 	if err = c.doJSON(ctx, k, &r); !r.Anywhere {
 		k.affinity = reservationAffinity

@@ -402,6 +402,9 @@ type ReserveRequest struct {
 	// LeastFiles and MostFiles are the same for files and directories.
 	LeastFiles int64 `json:"least_files,omitempty"`
 	MostFiles  int64 `json:"most_files,omitempty"`
+	// Accepted says that the client has acknowledged Least bytes already, so that they may exceed a quota
+	// that was just set. It is sent as HeaderAccepted, which nodes before 0.6.0 ignore.
+	Accepted bool `json:"-"`
 }
 
 // Reservation is the space that is reserved for a session in a bucket.

@@ -100,7 +100,18 @@ type Snap struct {
 // Snap saves a file's content as a noncurrent version, if its bucket is versioned. Call it before
 // changing the file in place. It does nothing if the name no longer refers to the file.
 func (c *Client) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
-	k, err := (&call{op: "snap", key: name, method: "POST", path: "/fs/dirs/" + dir.String() + "/snap", inodes: []object.InodeID{ino}}).withJSON(Snap{Name(name), ID(ino)})
+	return c.snap(ctx, ino, dir, name, nil)
+}
+
+// SnapLocked is Snap for a file with a retention or a legal hold. The saved version has the file's version
+// ID and its lock, and the file becomes a new version without a lock. It does nothing to an unlocked
+// file, and fails for one with several links. It needs a finished upgrade to 0.6.0.
+func (c *Client) SnapLocked(ctx context.Context, ino, dir object.InodeID, name string) error {
+	return c.snap(ctx, ino, dir, name, url.Values{"locked": {""}})
+}
+
+func (c *Client) snap(ctx context.Context, ino, dir object.InodeID, name string, query url.Values) error {
+	k, err := (&call{op: "snap", key: name, query: query, method: "POST", path: "/fs/dirs/" + dir.String() + "/snap", inodes: []object.InodeID{ino}}).withJSON(Snap{Name(name), ID(ino)})
 	if err != nil {
 		return err
 	}

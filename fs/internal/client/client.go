@@ -196,7 +196,7 @@ func New(t Target, o Options) *Client {
 	c.Files.Reverted.OnAdd = c.reportReverted
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, PathOf: c.lastPath, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		TokenLife: c.opts.TokenLife, LocksRange: func(fl *content.File) bool { return c.locks.LocksRange(fl) }})
+		TokenLife: c.opts.TokenLife, SaveLocked: c.saveLocked, LocksRange: func(fl *content.File) bool { return c.locks.LocksRange(fl) }})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(buffers), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,

@@ -198,3 +198,23 @@ func (c *Client) snap(ctx context.Context, ino object.InodeID, at object.Spot) e
 	}
 	return err
 }
+
+// saveLocked saves the content of a file that was locked while it was open as a version, which takes the lock.
+func (c *Client) saveLocked(ctx context.Context, ino object.InodeID) error {
+	n, err := c.Pipeline.GetAttr(ctx, ino)
+	if err != nil {
+		return err
+	}
+	if n.Names() == 0 {
+		return errNoName
+	}
+	last, _ := c.Inodes.LastName(ino)
+	at, err := c.locate(ctx, n, last)
+	if err != nil {
+		return err
+	}
+	_, err = c.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
+		return nil, b.SnapLocked(ctx, ino, at.Dir, at.Name)
+	})
+	return err
+}

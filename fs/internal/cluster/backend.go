@@ -55,6 +55,8 @@ type Backend interface {
 
 	// Snap saves a file's content as a version, if its bucket is versioned.
 	Snap(ctx context.Context, ino, dir object.InodeID, name string) error
+	// SnapLocked leaves a file's object lock to a version with its content.
+	SnapLocked(ctx context.Context, ino, dir object.InodeID, name string) error
 
 	Hold(ctx context.Context, inos []object.InodeID) error
 	Release(ctx context.Context, inos []object.InodeID) error

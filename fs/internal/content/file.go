@@ -78,7 +78,7 @@ type File struct {
 	// the directory at which to reserve space; 0 until a response reports a quota or low space
 	reserveIn  object.InodeID
 	granted    bool // a quota is the only reason for that
-	uncovered  bool // the reservation may lack bytes that overwrite
+	uncovered  bool // the reservation may lack bytes that overwrite, or that are older than it
 	unbuffered bool // as Inode.WriteThrough
 	handles    []*Handle
 	writers    int
@@ -129,6 +129,7 @@ type Handle struct {
 
 	lost       atomic.Bool // a lock or written data was lost, so every further operation fails
 	lostData   atomic.Bool // its file lost unsent data, so every further change fails
+	locked     atomic.Bool // its file got an object lock, so further changes fail, except for mapped pages
 	unclosed   bool        // counted in File.unclosed; guarded by File.mu
 	lossesSeen uint64      // losses that fsync has reported on this handle; guarded by File.mu
 	prefetch   *readahead.Reader

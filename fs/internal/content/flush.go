@@ -36,6 +36,8 @@ type WriterOptions struct {
 	Log    *slog.Logger
 	// PathOf names a file in the log.
 	PathOf func(object.InodeID) string
+	// SaveLocked leaves the object lock of a file to a version, so that the file can be changed.
+	SaveLocked func(context.Context, object.InodeID) error
 	// AppendDelay is how long added data may stay unflushed, and OverwriteDelay other changes.
 	AppendDelay, OverwriteDelay time.Duration
 	// TokenLife is how long the cluster is trusted to know an idempotency token.
@@ -85,6 +87,8 @@ type flushJob struct {
 	more    bool       // the response requires another change; valid after done
 	spill   bool       // only frees memory, without publishing
 	copy    *draftCopy // with spill: a copy to perform afterwards
+	// the cause of err is gone; valid after done
+	readmitted bool
 	// its changes were discarded, so no request may start; guarded by Session.Fence and file.mu
 	canceled bool
 }
@@ -103,7 +107,7 @@ func (w *Writer) Flush(ctx context.Context, fl *File) error {
 }
 
 func (w *Writer) flush(ctx context.Context, fl *File) error {
-	for since, renewed, resent := time.Now(), false, false; ; {
+	for since, renewed, resent, readmitted := time.Now(), false, false, false; ; {
 		job, ours := w.begin(fl)
 		if job == nil {
 			return nil
@@ -128,6 +132,10 @@ func (w *Writer) flush(ctx context.Context, fl *File) error {
 			if _, growth := w.reserveAgain(ctx, fl); growth {
 				continue
 			}
+		}
+		if ours && job.readmitted && !readmitted && fl.State().Dirty {
+			readmitted = true
+			continue
 		}
 		if ours && (job.err != nil || !job.resolve && !job.more) {
 			return job.err
@@ -269,6 +277,7 @@ func (s *sender) flush() {
 		simhook.Reach(simhook.LateWriteRefused)
 		w.DropChanges(fl, job.err, func(*Handle) bool { return false })
 	}
+	job.readmitted = w.readmit(fl, job.err)
 	w.finish(fl, s, job)
 }
 

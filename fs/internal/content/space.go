@@ -131,9 +131,7 @@ func (w *Writer) checkAllocation(by context.Context, fl *File, length int64) err
 // reserveAgain renews the reservation after a quota refused a file's data, which the reservation
 // may not have covered.
 func (w *Writer) reserveAgain(ctx context.Context, fl *File) (all, growth bool) {
-	fl.mu.Lock()
-	in, granted := fl.reserveIn, fl.granted
-	fl.mu.Unlock()
+	in, granted, _ := fl.reservation()
 	if in == 0 {
 		return false, false
 	}
@@ -202,9 +200,18 @@ func (fl *File) noteSpace(n *object.Inode) {
 
 func (fl *File) noteSpaceLocked(n *object.Inode) {
 	if n.RoomIn != 0 { // not every response says
-		fl.reserveIn, fl.granted = n.RoomIn, n.Room == nil
+		fl.reserveAt(n.RoomIn, n.Room == nil)
 	}
 	if n.ID == fl.ID { // not its draft
 		fl.unbuffered = n.WriteThrough || fl.unbuffered && n.Nlink > 1
 	}
+}
+
+// reserveAt sets the file's reservation. Bytes that were accepted without one must not be queued, because
+// the log would lose them to a refusal. The caller holds fl.mu.
+func (fl *File) reserveAt(in object.InodeID, granted bool) {
+	if fl.reserveIn == 0 && fl.bufferedBytes() > 0 {
+		fl.uncovered = true
+	}
+	fl.reserveIn, fl.granted = in, granted
 }

@@ -35,8 +35,11 @@ func (w *Writer) checkWrite(h *Handle) error {
 }
 
 // CheckChange is Check for a change of the file. It also fails once the file has lost unsent data
-// while the handle was open.
-func (w *Writer) CheckChange(h *Handle) error {
+// while the handle was open, or was locked.
+func (w *Writer) CheckChange(h *Handle) error { return cmp.Or(w.checkIntact(h), h.checkUnlocked()) }
+
+// checkIntact is CheckChange without the object lock.
+func (w *Writer) checkIntact(h *Handle) error {
 	if err := w.Check(h); err != nil || !h.lostData.Load() {
 		return err
 	}

@@ -61,7 +61,7 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (Written, er
 func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written, err error) {
 	fl, length, check := h.File, int64(len(in.Data)), w.checkWrite
 	if in.Mapped { // one refused page need not cost the others
-		check = w.CheckChange
+		check = w.checkIntact
 	}
 	if err := check(h); err != nil {
 		return out, err

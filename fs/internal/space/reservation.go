@@ -177,6 +177,8 @@ type spaceRequest struct {
 	need   Amount // taken by a call at once
 	spare  bool   // and credit, if there is plenty
 	growth bool   // count only the unsent data that enlarges files
+	// accepted lets it exceed a new quota. It must not go with a need, which is not accepted yet.
+	accepted bool
 }
 
 // reserve replaces a reservation. ok means that it covers all that is needed, and that a.need was
@@ -209,7 +211,7 @@ func (sr *Reserver) reserve(ctx context.Context, r *reservation, a spaceRequest)
 	sr.mu.Unlock()
 	unsent = unsent.plus(sr.Unsent(r.dir, growth))
 	least := unsent.plus(kept).plus(a.need)
-	got, err = sr.send(ctx, r.dir, least, least.plus(spare))
+	got, err = sr.send(ctx, r.dir, least, least.plus(spare), a.accepted)
 
 	sr.mu.Lock()
 	defer sr.mu.Unlock()
@@ -243,16 +245,17 @@ type fileReserver interface {
 
 var _ fileReserver = cluster.REST{}
 
-func (sr *Reserver) send(ctx context.Context, dir object.InodeID, least, most Amount) (api.Reservation, error) {
-	if b, ok := sr.Backend.(fileReserver); ok && most.Files > 0 {
-		return b.ReserveFiles(ctx, dir, api.ReserveRequest{Least: least.Bytes, Most: most.Bytes, LeastFiles: least.Files, MostFiles: most.Files})
+func (sr *Reserver) send(ctx context.Context, dir object.InodeID, least, most Amount, accepted bool) (api.Reservation, error) {
+	if b, ok := sr.Backend.(fileReserver); ok && (most.Files > 0 || accepted) {
+		return b.ReserveFiles(ctx, dir, api.ReserveRequest{Least: least.Bytes, Most: most.Bytes, LeastFiles: least.Files, MostFiles: most.Files,
+			Accepted: accepted})
 	}
 	return sr.Backend.Reserve(ctx, dir, least.Bytes, most.Bytes)
 }
 
 // reserveUnsent sets a reservation to the unsent data. If that is refused it requests only the
 // growth, as write(2) did: after a change of node there may be no earlier reservation to fall back
-// on.
+// on. That request also gets what was accepted before the bucket had a quota.
 func (sr *Reserver) reserveUnsent(ctx context.Context, r *reservation, spare bool) (all, growth bool) {
 	got, all, err := sr.reserve(ctx, r, spaceRequest{spare: spare})
 	if all || err != nil {
@@ -261,7 +264,7 @@ func (sr *Reserver) reserveUnsent(ctx context.Context, r *reservation, spare boo
 	if got.Anywhere && spare { // the grant stays as it was, and data in flight may have counted twice
 		return false, false
 	}
-	_, growth, _ = sr.reserve(ctx, r, spaceRequest{growth: true})
+	_, growth, _ = sr.reserve(ctx, r, spaceRequest{growth: true, accepted: got.Quota})
 	return false, growth
 }
 

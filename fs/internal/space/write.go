@@ -36,7 +36,8 @@ func Secret(j *journal.Journal) string {
 	return id.String()
 }
 
-// Resume renews the reservation at a directory for the data that an earlier worker has left unsent.
+// Resume renews the reservation at a directory for unsent data that did not come through
+// ReserveWrite, such as that of an earlier worker.
 func (sr *Reserver) Resume(in object.InodeID, granted bool) { sr.close(sr.open(in, granted), Amount{}) }
 
 // NoteFreed records that this client deleted or overwrote data.

@@ -38,6 +38,7 @@ type Node interface {
 	Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f replication.RenameFlags) error
 	Rmdir(ctx context.Context, dir object.InodeID, name string) error
 	Snap(ctx context.Context, ino, dir object.InodeID, name string) error
+	SnapLocked(ctx context.Context, ino, dir object.InodeID, name string) error
 	Tmpfile(ctx context.Context, session object.ClientID, dir object.InodeID, node replication.NewNode, linkable bool) (*object.Inode, error)
 	Unlink(ctx context.Context, dir object.InodeID, name string) error
 }

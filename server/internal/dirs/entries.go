@@ -230,6 +230,10 @@ func (s *Service) saveVersion(c *gin.Context, dir object.InodeID) error {
 	if err := s.Scope.AuthorizePair(c, dir, object.InodeID(in.Inode)); err != nil {
 		return err
 	}
-	err = s.Node.Snap(ctx, object.InodeID(in.Inode), dir, string(in.Name))
+	snap := s.Node.Snap
+	if rest.Query(c).Has("locked") {
+		snap = s.Node.SnapLocked
+	}
+	err = snap(ctx, object.InodeID(in.Inode), dir, string(in.Name))
 	return s.IO.NoContent(c, object.WithOp(err, "snap", "", string(in.Name)))
 }

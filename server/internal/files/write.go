@@ -188,7 +188,8 @@ func (s *Service) reserve(c *gin.Context, dir object.InodeID) error {
 	if err != nil {
 		return err
 	}
-	o := replication.ReserveOptions{Least: in.Least, Most: in.Most, LeastFiles: in.LeastFiles, MostFiles: in.MostFiles}
+	o := replication.ReserveOptions{Least: in.Least, Most: in.Most, LeastFiles: in.LeastFiles, MostFiles: in.MostFiles,
+		Accepted: c.GetHeader(api.HeaderAccepted) == "true"}
 	if scope.IsRestricted(c) { // as in usage
 		dir, o.Tenant = scope.BucketOf(c, dir), rest.Caller(c).User
 	}

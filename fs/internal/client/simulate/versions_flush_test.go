@@ -85,8 +85,10 @@ func TestWriterLearnsThatARemovalsFlushWasRefused(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 		setQuota(1)
+		const grace = 1 << 30 // another client takes it, so that the quota refuses the accepted data
+		must(t, errorOf(r.admin.ReserveFiles(t.Context(), r.root, api.ReserveRequest{Least: grace, Most: grace, Accepted: true})))
 		must(t, remove(t.Context()))
-		setQuota(1 << 30)
+		setQuota(2 * grace)
 		closed, synced := r.holder.core.Close(t.Context(), r.holder, r.data, owner), r.holder.core.Sync(t.Context(), r.holder, r.data)
 		if !cluster.IsNoSpace(closed) || !cluster.IsNoSpace(synced) {
 			t.Errorf("close: %v; fsync: %v; the version is whole: %v", closed, synced, r.hasWholeVersion())

@@ -72,7 +72,8 @@ func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket strin
 	}
 	was, _ := svc.Cluster.State().Quota(b.Root)
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
-		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes, Creator: was.Creator}}}
+		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes, Creator: was.Creator,
+			Grace: svc.Quota.GraceFor(ctx, b.Root, q.Bytes)}}}
 	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil {
 		err = svc.Coord.AwaitAdoption(ctx)
 	}

@@ -64,6 +64,7 @@ type renewed struct {
 
 // reserveGrant implements Reserve for a bucket with a quota.
 func (enf *Enforcer) reserveGrant(ctx context.Context, mut txn.Mutation, q control.Quota, o ReserveOptions) (Reservation, error) {
+	q, o = enf.withGrace(q, o)
 	most := namespace.Usage{Bytes: o.Most, Inodes: o.MostFiles}
 	req := renewal{quota: q, grant: grantOf(ctx, mut), token: mut.Token,
 		least: limited(q, namespace.Usage{Bytes: o.Least, Inodes: o.LeastFiles}), most: limited(q, most)}

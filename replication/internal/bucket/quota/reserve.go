@@ -31,6 +31,8 @@ type ReserveOptions struct {
 	Least, Most int64
 	// LeastFiles and MostFiles are the same for files and directories, which only a quota limits.
 	LeastFiles, MostFiles int64
+	// Accepted says that the client has acknowledged Least bytes already. See grace.go.
+	Accepted bool
 	// Tenant names the client's user if that may write only some buckets. See tenant.go.
 	Tenant string
 }

@@ -206,7 +206,7 @@ func (a *attempt) proposeRevision(ctx context.Context, mut txn.Mutation, pl *req
 		}
 	}
 	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: true}
-	s.SetAttr.Unlocked = n.versioning.Locks
+	s.SetAttr.Unlocked, s.SetAttr.Succeeds = n.versioning.Locks && !n.succeeds, n.succeeds
 	if n.versioning.MountRetention { // an old file may lack the hint
 		s.SetAttr.Hint, s.SetAttr.AwaitChange = new(n.at), s.Revise.Imminent
 	}

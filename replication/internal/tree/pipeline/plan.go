@@ -60,6 +60,7 @@ type transition struct {
 	// incoming is the inode that arrives. An existing one that was not read has only its ID and type.
 	incoming *object.Inode
 	event    string // of a stored object; "" is a plain PUT
+	succeeds bool   // as in Revise
 
 	history
 }
@@ -105,6 +106,9 @@ type rules struct {
 }
 
 func (r rules) plan(t *transition) (e effects) {
+	if t.succeeds {
+		return r.planSuccession(t)
+	}
 	if t.departure == rewritten {
 		return r.planRevision(t)
 	}
@@ -153,7 +157,7 @@ func (r rules) check(t *transition) error {
 	if t.departure == exchanged && t.versioning != nil && t.file != nil && !r.isRecorded(t) && member.AwaitsRetention(t.versioning, t.file) {
 		return object.Errorf(object.KindCrossDevice, "the bucket retains the versions of this file, so it cannot be exchanged with a directory")
 	}
-	return nil
+	return r.checkSuccession(t)
 }
 
 // isLinked reports whether the version that the leaving file would become is a link of it already.

@@ -67,6 +67,8 @@ type Revise struct {
 	Required bool
 	// Imminent says that the caller proposes its change next, and that other writers should yield to it.
 	Imminent bool
+	// Succeeds saves a file only if it is locked, and leaves the lock to the copy. See succession.go.
+	Succeeds bool
 	// At takes the place of Location in a run.
 	At object.Spot
 	// Accepted says that a mount has queued it, under its grant.
@@ -167,6 +169,7 @@ func (s *Step) transitions(event string) []transition {
 		t.arrival, t.incoming = linked, &object.Inode{ID: s.Link.Inode, Type: object.TypeRegular}
 	case s.Revise != nil:
 		t.departure, t.arrival, t.incoming = rewritten, revised, &object.Inode{ID: s.Revise.Inode, Type: object.TypeRegular}
+		t.succeeds = s.Revise.Succeeds
 	case s.Move != nil:
 		return s.transitionsOfMove(t)
 	default:
