@@ -164,6 +164,7 @@ var clusterFaults = []action[func(*nemesis, *site)]{
 		}
 		n.sleep(time.Second + upTo(n.rng, 7*time.Second))
 	}},
+	{tenantFillsDisks, (*nemesis).fillDisks},
 	{"cut-between-sites", func(n *nemesis, s *site) {
 		for _, other := range n.sites {
 			for _, host := range other.nodeHosts() {

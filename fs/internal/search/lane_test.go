@@ -127,7 +127,7 @@ func (e *episode) run() {
 func (e *episode) excuse(start time.Time, from int64, victim *mount, own model.Excuse) {
 	tl := &e.site.timeline
 	common := tl.excuse(start)
-	common.Split = e.has(tightQuota) || tl.hasHad(start, fullDisk, allDisksFull)
+	common.Split = e.has(tightQuota) || tl.hasHad(start, fullDisk, allDisksFull, tenantFillsDisks)
 	for _, m := range e.cast {
 		excuse := common
 		if m == victim {

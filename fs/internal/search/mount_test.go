@@ -67,6 +67,11 @@ func (s *site) mount(mode feature, rng *rand.Rand) *mount {
 // mountWith is mount with or without a keeper.
 func (s *site) mountWith(mode feature, rng *rand.Rand, hasKeeper bool) *mount {
 	name, user := s.retryingUser(rng)
+	return s.mountAs(name, user, mode, rng, hasKeeper)
+}
+
+// mountAs is mountWith for a given user.
+func (s *site) mountAs(name string, user api.Credentials, mode feature, rng *rand.Rand, hasKeeper bool) *mount {
 	m := &mount{Client: &model.Client{Name: fmt.Sprint(s.unique(name), "-", strings.TrimSuffix(string(mode), "-mounts"))}, site: s,
 		writeback: mode == writebackMounts, syncs: mode == syncMounts, host: s.newClientHost(),
 		locks: map[model.Number]*wait.Mutex{}, names: map[object.InodeID]object.Spot{}, changes: map[model.Spot]*model.Call{}}

@@ -226,7 +226,7 @@ func (s *site) isTransient(err error) bool {
 	case object.KindUnavailable, object.KindTimeout, object.KindCanceled, object.KindOverload, object.KindConflict:
 		return true
 	case object.KindNoSpace:
-		return s.timeline.hasHad(time.Time{}, fullDisk, allDisksFull, failingDisk)
+		return s.timeline.hasHad(time.Time{}, fullDisk, allDisksFull, tenantFillsDisks, failingDisk)
 	case object.KindCorrupt:
 		return s.timeline.hasHad(time.Time{}, damagedFiles, failingDisk)
 	}
