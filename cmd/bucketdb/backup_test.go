@@ -3,6 +3,9 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestRestoreAcceptsOnlyTheBucketsThatItHasFinished(t *testing.T) {
@@ -31,4 +34,19 @@ func TestRestoreAcceptsOnlyTheBucketsThatItHasFinished(t *testing.T) {
 	s.ok(restore...)
 	s.ok("rm", "other/implicit/c")
 	s.fails(exitFailure, "never overwrites", restore...)
+}
+
+func TestRestoreKeepsADirectoryBesideASymlink(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	root, err := s.Client.Resolve(t.Context(), "box", "")
+	s.Check(err)
+	_, _, err = s.Client.Make(t.Context(), root.ID, "pair", api.NewNode{Type: api.Type(object.TypeSymlink), Target: "elsewhere"})
+	s.Check(err)
+	_, err = s.Client.Put(api.WithPairs(t.Context()), "box", "pair/below", strings.NewReader("x"), api.PutOptions{})
+	s.Check(err)
+	s.ok("backup", "create", dir, "box")
+	s.ok("backup", "restore", dir, "box", "--as", "back", "--jobs", "1")
+	if got := s.Keys("back"); got != s.Keys("box") {
+		t.Errorf("the restored bucket has %q", got)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -65,5 +66,23 @@ func TestDirectoryOfAKilledImportFollowsTheSource(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestImportMakesDirectoriesBesideTheFilesOfAMount(t *testing.T) {
+	f := newStore(t, testnode.New(t), "")
+	f.put("file", "file")
+	f.completes("")
+	root, err := f.Client.Resolve(t.Context(), f.bucket, "")
+	f.Check(err)
+	for _, name := range []string{"marker", "parent"} {
+		_, _, err = f.Client.Make(t.Context(), root.ID, name, api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644})
+		f.Check(err)
+	}
+	f.put("marker/", "dir")
+	f.put("parent/inner", "inner")
+	f.completes("")
+	if got := f.Keys(f.bucket); got != "file marker marker/ parent parent/inner" {
+		t.Errorf("the bucket has %q", got)
 	}
 }
