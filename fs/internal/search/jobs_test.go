@@ -40,6 +40,7 @@ var jobs = []action[func(*job) bool]{
 	{"restore-version", (*job).restoreVersion},
 	{movesBetweenBuckets, (*job).visitOtherBucket},
 	{"handover", (*job).handOver},
+	{"sleeper", (*job).sleepWithALock},
 	{purges, nil}, // see runJob
 }
 
