@@ -309,7 +309,7 @@ func emitStatus(e emitter, st replication.Status) {
 	e.gauge("lock_waits", int64(st.Locks.Waiting), "Requests waiting for a lock in the partitions that this node leads.")
 	e.counter("locks_granted_total", st.Locks.Granted, "Locks granted through this node.")
 	e.counter("lock_deadlocks_total", st.Locks.Deadlocks, "Lock waits that this node aborted because of a deadlock.")
-	e.counter("lock_sessions_expired_total", st.Locks.Expired, "Sessions that this node expired, with their locks, because they were not renewed in time.")
+	e.counter("lock_sessions_expired_total", st.Locks.Expired, "Silent sessions that this node ended because their locks were wanted, or after a day.")
 	e.gauge("clock_skew_seconds", int64(st.Clock.Skew/time.Second), "How far this node's system clock is ahead of the other nodes, or on a lone node of the time that it has counted.")
 	e.gauge("clock_distrusted", int64(oneIf(st.Clock.Doubt != "")), "1 while this node doubts the date, and so deletes nothing by age.")
 	e.gauge("snapshot_schedules_failing", int64(st.FailingSchedules), "Buckets whose snapshot schedule failed at its latest attempt; only the leader of the control group counts them.")

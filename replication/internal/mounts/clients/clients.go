@@ -161,8 +161,8 @@ type Eviction struct {
 }
 
 // Evict ends a session's delegations at every node, its parked references and its client lease. Writers wait
-// for at most one delegation lease, and the locks are dropped once every partition has fenced the session. A
-// mount that is alive may get new delegations, and new locks under a new session.
+// for at most one delegation lease, and the locks are dropped once every partition has fenced the session.
+// A mount that is alive may get new delegations, and new locks under a new session.
 //
 // Evict fails with KindNotFound if the session has none of them, and every node has responded.
 func (svc *Service) Evict(ctx context.Context, session object.ClientID) (Eviction, error) {
