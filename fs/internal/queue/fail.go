@@ -53,6 +53,8 @@ func (q *Queue) failUnsendable() bool {
 		q.discarded = discarded{q.last, object.Errorf(object.KindUnavailable, "the mount ended before the cluster responded")}
 	}
 	switch first := q.steps[0]; {
+	case q.isSettling():
+		return false
 	case first.number <= q.discarded.upTo:
 		q.fail(func(s *Step) bool { return s.number <= q.discarded.upTo }, q.discarded.cause)
 	case first.token != nil && time.Since(first.sentAt) > q.TokenLife && slices.ContainsFunc(q.steps, isUnrepeatable):
@@ -62,6 +64,14 @@ func (q *Queue) failUnsendable() bool {
 		return false
 	}
 	return true
+}
+
+// isSettling reports whether the first step is discarded, but the cluster may have committed it, and can still
+// say so. Its session's fence then lasts too, so a repetition takes effect under that session's locks or never.
+func (q *Queue) isSettling() bool {
+	first := q.steps[0]
+	return first.number <= q.discarded.upTo && q.Monitor.Context.Err() == nil && !first.inherited &&
+		first.token != nil && first.token.Unheard() && time.Since(first.sentAt) <= q.TokenLife
 }
 
 // isUnrepeatable reports whether a step was sent, and would store other bytes a second time: later steps

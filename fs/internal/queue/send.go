@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -55,7 +56,7 @@ func (q *Queue) attempt() error {
 	if q.failUnsendable() {
 		return nil
 	}
-	steps, began := q.nextRequest(), time.Now()
+	steps, began, settles := q.nextRequest(), time.Now(), q.isSettling()
 	resp, err := q.request(steps)
 	if bytes := bytesOf(steps); bytes > q.passes && err == nil {
 		q.passes = bytes
@@ -74,6 +75,8 @@ func (q *Queue) attempt() error {
 		q.passes = min(q.passes, max(q.tooLarge/2, SmallRequest))
 	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one step
 		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
+	case kind == object.KindSessionEnded && !settles && q.isSettling(): // the gate has stopped a retry
+		return err
 	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
 		for _, s := range q.steps {
 			q.endToken(s)
@@ -127,6 +130,10 @@ func (q *Queue) nextRequest() []*Step {
 			steps = steps[:i]
 			break
 		}
+		if s.token == nil && first.number <= q.discarded.upTo {
+			steps = steps[:i]
+			break
+		}
 		if s.token == nil {
 			s.tokenCtx, s.token = q.Keep(context.Background())
 			s.sentAt = time.Now().Round(0)
@@ -154,6 +161,9 @@ func (q *Queue) request(steps []*Step) (resp *api.LogApplied, err error) {
 	}
 	ctx, cancel := context.WithCancel(api.WithHolder(steps[0].tokenCtx, &api.Holder{ID: steps[0].Holder}))
 	defer cancel()
+	if q.isSettling() {
+		ctx = sendgate.With(ctx, nil)
+	}
 	q.Monitor.Unlock()
 	defer q.Monitor.Lock()
 	limit, done := q.Monitor.Begin()

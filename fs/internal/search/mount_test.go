@@ -197,7 +197,7 @@ func (m *mount) lossOf(f queue.Failed) model.Loss {
 	}
 	if !f.Withheld {
 		l.Conflict, l.Discarded = f.Op == api.StepWrite && object.IsKind(f.Cause, object.KindConflict), hasLostLocks(f.Cause)
-		l.Uncertain = l.Discarded || object.IsKind(f.Cause, object.KindIncomplete)
+		l.Uncertain = l.Discarded && f.IsInherited() || object.IsKind(f.Cause, object.KindIncomplete)
 	}
 	return l
 }

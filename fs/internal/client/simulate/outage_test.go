@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
@@ -238,6 +239,31 @@ func TestEndedSessionSendsNothingAndStopsWriters(t *testing.T) {
 		if stored := r.other.find(r.at(closed)) != 0; stored == r.holder.writeback {
 			t.Errorf("the last closed file is stored: %v", stored)
 		}
+	})
+}
+
+// The log arrives, but its response does not, and then the other mount takes the lock.
+func TestCallsThatWereCommittedUnheardAreNotReportedAsLost(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		must(t, r.holder.core.SyncAll(t.Context()))
+		closed := r.closeFiles()
+		for _, n := range r.cluster.Nodes {
+			sim.Net(t).CutOneWay(n.Host, r.holder.host)
+		}
+		background(func() error { return r.holder.core.Pipeline.Drain(t.Context()) })
+		time.Sleep(time.Second)
+		r.cutHolderOff()
+		must(t, r.other.core.Lock(t.Context(), r.wanted, wholeLock, t.Context()))
+		r.expectContent(map[string]string{closed: "closed"})
+		sim.Net(t).Heal()
+		simcluster.Eventually(t, "the end of the session", func() error {
+			if _, err := r.read(r.lock); !errors.Is(err, session.ErrLocksLost) {
+				return fmt.Errorf("a read returns %v", err)
+			}
+			return nil
+		})
+		simcluster.Eventually(t, "the end of the log", func() error { return r.holder.core.Pipeline.Drain(t.Context()) })
+		must(t, r.holder.core.SyncAll(t.Context()))
 	})
 }
 

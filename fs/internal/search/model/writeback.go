@@ -312,11 +312,11 @@ func withOpens(steps []*step) (all []*step) {
 			continue
 		}
 		for _, o := range steps {
-			if o.Op == Open && o.Inode == s.Inode && o.Start < s.Start && (s.open == nil || s.open.Start < o.Start) {
+			if (o.Op == Open || o.Op == Create) && o.Inode == s.Inode && o.Start < s.Start && (s.open == nil || s.open.Start < o.Start) {
 				s.open = o.Call
 			}
 		}
-		if s.open != nil {
+		if s.open != nil && s.open.Op == Open {
 			all = append(all, &step{Call: s.open, part: sighting, deadline: s.open.End})
 		}
 	}
@@ -387,6 +387,8 @@ func (t *state) mayNotDestroy(s *step, n node) bool {
 	size := int64(len(n.Data))
 	if seen, ok := t.held[s.open]; ok {
 		size = min(size, int64(len(seen)))
+	} else if s.open != nil && s.open.Op == Create && s.Op == Write {
+		size = 0
 	}
 	switch {
 	case !s.afterLoss || s.fate == unknown:

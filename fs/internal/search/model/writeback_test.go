@@ -185,6 +185,12 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 			s.call(mount, write(3, "A"))
 			s.end(treeWith("oldA"))
 		}},
+		"one of what another client has written since the create": {tell: func(s *story) {
+			s.call(mount, Call{Op: Create, At: Spot{dir, "h"}, Inode: file + 2})
+			s.call(neighbor, Call{Op: Write, Inode: file + 2, Data: "B"})
+			refuseCreate(s)
+			s.call(mount, Call{Op: Write, Inode: file + 2, Data: "A"})
+		}},
 		"one of older bytes too": {rule: misfit, tell: func(s *story) {
 			refuseCreate(s)
 			s.call(mount, Call{Op: Open, Inode: file, At: shared, Writes: true})
