@@ -54,7 +54,7 @@ type Decide struct {
 	// Holder has queued the step that deferred the operation, whichever node proposes that. Since
 	// formats.QueuedLog.
 	Holder HolderID `cbor:"220,keyasint,omitzero"`
-	// Mount is that holder's Command.Mount. Since formats.Rules25.
+	// Mount is the Command.Mount of the entry that deferred it. Since formats.Rules25.
 	Mount uint64 `cbor:"260,keyasint,omitempty"`
 }
 

@@ -32,7 +32,7 @@ func (s *state) mark() uint64 {
 // owe records a step that must happen in another partition and cannot be refused there.
 func (s *state) owe(to object.PartitionID, d *Decide) {
 	ref := TxRef{ID: s.newTx(), Decider: to}
-	d.Holder, d.Mount = valueIf(s.call != nil, s.holder), valueIf(s.call != nil, s.mount)
+	d.Holder, d.Mount = valueIf(s.call != nil, s.holder), s.mount
 	s.store(txKey(keyTx, ref.ID), &txRec{Ref: ref, Debt: true, Owed: d, Began: s.now})
 	s.drive = append(s.drive, ref)
 }
@@ -239,8 +239,8 @@ func (s *state) decide(c *Decide) *Result {
 	if bad := s.checkHeld(c); bad != nil {
 		return bad
 	}
-	if !c.Holder.IsZero() {
-		s.holder, s.mount = c.Holder, c.Mount
+	if !c.Holder.IsZero() || c.Mount != 0 {
+		s.holder, s.mount = cmp.Or(c.Holder, s.holder), c.Mount
 	}
 	r := decisionOps.apply(s, c)
 	if r.Failed {

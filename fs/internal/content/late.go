@@ -66,7 +66,8 @@ func (fl *File) catchUp() {
 type contact struct {
 	mu       sync.Mutex // taken before Table.mu
 	heard    time.Duration
-	streamed bool // it has had an event stream, whose heartbeats show that
+	marked   time.Duration // when it last made the files late
+	streamed bool          // it has had an event stream, whose heartbeats show that
 }
 
 // noticeLapse makes the changes of all files late if the client has been stopped, suspended or cut off. The
@@ -76,7 +77,8 @@ func (w *Writer) noticeLapse() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, streams := w.Session.Now(), w.Cache.StreamOpen.Load()
-	if now-c.heard > lapse {
+	if now-c.heard > lapse && (streams || now-c.marked > time.Second) { // each flush asks, so a lapse would be quadratic
+		c.marked = now
 		for _, fl := range w.Files.All() {
 			fl.mu.Lock()
 			fl.markLate()

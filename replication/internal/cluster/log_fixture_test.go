@@ -164,7 +164,7 @@ func usesOfProtocol24() []func(*testing.T, *Node) {
 
 // usesOfProtocol25 leave every operation of this release in the logs of a new node.
 func usesOfProtocol25() []func(*testing.T, *Node) {
-	return slices.Insert(usesOfProtocol24(), 1, useSilentClient, UseLateLimits, useDatabaseLock, useNamesInUse)
+	return slices.Insert(usesOfProtocol24(), 1, useSilentClient, UseLateLimits, useDatabaseLock, useNamesInUse, useConditionalFlushes)
 }
 
 // logsOfUses returns the entries that the uses log, and the records that they leave.
