@@ -113,6 +113,29 @@ func TestTemporaryFilesAreBoundedInNumber(t *testing.T) {
 	})
 }
 
+// Otherwise a user could store any amount for a day, in files that it opens and removes.
+func TestKeptFilesOfASilentClientTakeTheQuota(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		root, session := LimitBox(t, []*Node{n}, replication.Quota{Inodes: 3}), types.RandomID()
+		create := func() error {
+			_, err := n.Tmpfile(ctx, session, root, replication.NewNode{Mode: 0o600}, false)
+			return err
+		}
+		for range 6 {
+			Must(t, create())
+		}
+		WaitFor(t, "the references to be parked", func() bool {
+			list, err := n.Clients(ctx)
+			return err == nil && len(list.Clients) == 1 && list.Clients[0].KeptFiles == 6
+		})
+		time.Sleep(time.Second) // the node has forgotten them
+		assert.Kind(t, create(), object.KindQuota)
+		_, err := n.EvictClient(ctx, session)
+		Must(t, errors.Join(err, create()))
+	})
+}
+
 func TestGarbageRefusesNoWrite(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		c, ctx := NewTrio(t), t.Context()
