@@ -21,7 +21,7 @@ func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 		cfg.Partitions, cfg.Env.Protocol = 2, protocol
 		n := SwitchTo(t, OpenNode(t, cfg), formats.Protocol)
 		Must(t, n.HoldUpgrade(t.Context(), true))
-		logs := logsOfUses(t, n, slices.Insert(usesOfProtocol24(), 1, useNamesInUse))
+		logs := logsOfUses(t, n, slices.Insert(usesOfProtocol24(), 1, useNamesInUse, useConditionalFlushes))
 		WantFormat(t, protocol, n)
 		var puts [][]byte
 		for _, p := range logs {
