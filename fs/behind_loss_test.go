@@ -36,6 +36,22 @@ func TestSourceStaysWhenItsCopyIsRefusedAtClose(t *testing.T) {
 	}
 }
 
+func TestLossOfATemporaryFileStopsNothing(t *testing.T) {
+	dir, cluster, s := mount(t, slowWriteback)
+	old := filepath.Join(dir, "old")
+	ok(t, os.WriteFile(old, []byte("old"), 0o644))
+	f, err := os.Create(filepath.Join(dir, "temporary"))
+	ok(t, errors.Join(err, os.Remove(f.Name())))
+	line(t, f, "new")
+	cluster.SetBefore(failing("write", object.KindQuota))
+	if f.Close() == nil {
+		t.Fatal("the data is stored")
+	}
+	ok(t, os.Remove(old))
+	cluster.SetBefore(nil)
+	_ = s.Sync(t.Context()) // or the unmount would report the loss
+}
+
 func TestRemovalMakesSpaceForDataThatWaits(t *testing.T) {
 	dir, cluster, _ := mount(t, slowWriteback)
 	old := filepath.Join(dir, "old")

@@ -63,7 +63,7 @@ func (t trail) items() (items []trailItem) {
 }
 
 // with returns the trail after another change. An item only ever grows, so that no change is forgotten.
-// Since formats.Rules25, written bytes get a later index only once they are among the oldest of a full trail.
+// Since formats.Rules25, a full trail merges its oldest items, unless that would blame the change's author.
 func (t trail) with(next trailItem, protocol uint64) (out trail) {
 	items, exact := t.items(), formats.Rules25.In(protocol)
 	n := len(items)
@@ -73,6 +73,9 @@ func (t trail) with(next trailItem, protocol uint64) (out trail) {
 		items[n-1] = items[n-1].merge(next)
 	case n == maxTrail:
 		i := oldestPair(items)
+		if exact && i > 1 && items[0].author != next.author && items[1].author != next.author { // that pair may be recent
+			i = 0
+		}
 		items[i+1] = items[i].merge(items[i+1])
 		items = append(slices.Delete(items, i, i+1), next)
 	default:

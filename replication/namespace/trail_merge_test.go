@@ -43,12 +43,15 @@ func TestTrailKeepsTheLatestChangesApart(t *testing.T) {
 		s.index++
 		s.extendTrail(r, written)
 	}
-	for i := range int64(3 * maxTrail) {
+	for i := range int64(3 * maxTrail) { // by earlier mounts
+		s.mount = uint64(100 + i)
 		change(Piece{i, i + 1})
 	}
+	s.mount = 2
+	change(Piece{0, 3 * maxTrail})
 	seen, end := s.index, int64(3*maxTrail)
 	change(Piece{})
-	for i := range int64(maxTrail - 1) {
+	for i := range int64(maxTrail - 2) {
 		change(Piece{end + i, end + i + 1})
 	}
 	if mount := (Author{Mount: 1}); r.changedByOthers(mount, seen, &Piece{0, end}) || !r.changedByOthers(mount, seen, &Piece{end, end + 1}) {

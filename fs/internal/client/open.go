@@ -75,7 +75,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 	c.Events.CoverOpen(n, o.stamp)
 	if c.Cache.Put(n, o.stamp); h.Writable {
 		c.Cache.PutXattrs(n, o.stamp, true) // for aclAsMode
-		h.SetUser(op.UserOf(ctx))
+		h.NoteOpen(op.UserOf(ctx), c.opts.Frontend.NamesOf(n.ID)...)
 	}
 	if truncates {
 		c.Writer.Empty(h.File, killSuid)
@@ -105,7 +105,7 @@ func (c *Client) Create(caller context.Context, at object.Spot, node api.NewNode
 		return nil, Entry{}, err
 	}
 	c.Pipeline.Losses.ReportRecreated(at)
-	return c.openNew(ctx, n, stamp, flags), c.reference(at, n, stamp, true), nil
+	return c.openNew(ctx, at, n, stamp, flags), c.reference(at, n, stamp, true), nil
 }
 
 // Tmpfile creates and opens an unnamed regular file. It can be linked unless flags has O_EXCL.
@@ -120,12 +120,12 @@ func (c *Client) Tmpfile(caller context.Context, dir object.InodeID, node api.Ne
 	}
 	c.Events.NoteOwn(n)
 	defer c.references.MarkRegistered(n.ID)
-	return c.openNew(ctx, n, stamp, flags), c.reference(object.Spot{Dir: dir}, n, stamp, true), nil
+	return c.openNew(ctx, object.Spot{Dir: dir}, n, stamp, flags), c.reference(object.Spot{Dir: dir}, n, stamp, true), nil
 }
 
-func (c *Client) openNew(ctx context.Context, n *object.Inode, stamp metacache.Stamp, flags uint32) *Handle {
+func (c *Client) openNew(ctx context.Context, at object.Spot, n *object.Inode, stamp metacache.Stamp, flags uint32) *Handle {
 	h := c.reader.Open(n, nil, writes(flags))
-	h.SetUser(op.UserOf(ctx))
+	h.NoteOpen(op.UserOf(ctx), at)
 	c.Events.CoverOpen(n, stamp)
 	c.Inodes.KeepPages(n.ID, n.Version)
 	return h

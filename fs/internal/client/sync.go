@@ -104,7 +104,7 @@ func (c *Client) logUnsent() {
 // belongs to its descriptor, and ctime is 0 for a directory.
 func (c *Client) reportLostCalls(caller context.Context, ino object.InodeID, ctime int64, seen *atomic.Uint64) error {
 	call, losses := op.CallOf(caller), &c.Pipeline.Losses
-	if losses.Count() > 0 && losses.Report(ino, c.opts.Frontend.NamesOf(ino), ctime, seen, func() { c.Calls.Fail(call, errCallFailed) }) {
+	if losses.Count() > 0 && losses.Report(op.UserOf(caller), ino, c.opts.Frontend.NamesOf(ino), ctime, seen, func() { c.Calls.Fail(call, errCallFailed) }) {
 		return errCallFailed
 	}
 	return c.Calls.Failure(call)

@@ -18,13 +18,7 @@ import (
 func (w *Writer) Stat(ctx context.Context, fl *File) *object.Inode {
 	fl.mu.Lock()
 	unflushed := fl.isDirty() && !fl.defersFlush()
-	fl.mu.Unlock()
-	defer func() {
-		fl.mu.Lock()
-		defer fl.mu.Unlock()
-		fl.moved = object.MaxFileSize
-	}()
-	if !unflushed {
+	if fl.mu.Unlock(); !unflushed {
 		return nil
 	}
 	if _ = w.Flush(ctx, fl); fl.IsInherited() {

@@ -19,11 +19,14 @@ import (
 // releaseGrace is how long the frontend may take to release a file after its last close has returned.
 const releaseGrace = 100 * time.Millisecond
 
-// SetUser records who has opened the handle.
-func (h *Handle) SetUser(user op.User) {
+// NoteOpen records who has opened the handle, and by which names, which may be unknown.
+func (h *Handle) NoteOpen(user op.User, names ...object.Spot) {
 	h.File.mu.Lock()
 	defer h.File.mu.Unlock()
 	h.user = user
+	if len(names) > 0 {
+		h.File.openedAt = names[len(names)-1]
+	}
 	h.save()
 }
 
@@ -156,13 +159,26 @@ func (w *Writer) NoteRemoved(n *object.Inode) {
 	w.Pipeline.Losses.ReportReplaced(n.ID)
 }
 
+// lookBeforeDrop finds out whether a file still has a name. This client's own removal does not say so.
+func (w *Writer) lookBeforeDrop(fl *File) {
+	ctx, done := w.Ops.Background()
+	defer done()
+	if n, err := w.Pipeline.GetAttr(ctx, fl.ID); err == nil {
+		fl.Update(n)
+	}
+}
+
 // noteDropped records the loss of accepted content, unless an fsync has failed for it, or only descriptors could
 // reach it, which fail. It reports whether that loss is new. The caller holds fl.mu.
 func (fl *File) noteDropped(cause error) bool {
 	byOthers := object.IsKind(cause, object.KindOvertaken) || cluster.IsGone(cause)
 	unreported := fl.reported != byFsync && !fl.removed && (fl.base.Nlink > 0 || byOthers)
+	at := object.Spot{Dir: fl.openedAt.Dir}
+	if cluster.IsGone(cause) || byOthers && fl.base.Names() == 0 { // no program can open it for an fsync
+		at = fl.openedAt
+	}
 	if onDrop := fl.table.OnDrop; onDrop != nil {
-		onDrop(fl.ID, cause, unreported)
+		onDrop(fl.ID, at, cause, unreported)
 	}
 	if !unreported {
 		return false
@@ -170,7 +186,7 @@ func (fl *File) noteDropped(cause error) bool {
 	if len(fl.users) == 0 {
 		fl.noteOpeners()
 	}
-	return fl.table.losses.AddDropped(fl.ID, fl.users, cause)
+	return fl.table.losses.AddDropped(fl.ID, at, fl.users, cause)
 }
 
 // noteOpeners is noteUser for a change whose caller is unknown.

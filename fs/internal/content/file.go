@@ -29,7 +29,7 @@ type Table struct {
 	Reverted RevertedFiles
 	// OnDrop, if not nil, learns under a file's lock that it loses content, and whether that needs a report. It
 	// serves tests.
-	OnDrop func(file object.InodeID, cause error, unreported bool)
+	OnDrop func(file object.InodeID, at object.Spot, cause error, unreported bool)
 
 	inodes     *inodes.Table
 	references *session.References
@@ -103,10 +103,11 @@ type File struct {
 	lossesSynced uint64 // losses that SyncFiles has reported
 	// staleMappings is nonzero while mapped pages may have been written under locks that are lost.
 	staleMappings int
-	closeRefused  bool      // the latest close of a writer has returned the refusal of all that is unsent
-	replacing     bool      // it had lost content, and the truncation that has ended that may be unsent
-	removed       bool      // a program has removed its last name
-	users         []op.User // who have made the unsent changes
+	closeRefused  bool        // the latest close of a writer has returned the refusal of all that is unsent
+	replacing     bool        // it had lost content, and the truncation that has ended that may be unsent
+	removed       bool        // a program has removed its last name
+	openedAt      object.Spot // the name of its latest open for writing, if that is known
+	users         []op.User   // who have made the unsent changes
 
 	lateness
 	overdue      *delay    // nil unless it is
@@ -193,6 +194,9 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 	}
 	if h.Writable {
 		fl.writers--
+	}
+	if fl.writers == 0 {
+		fl.moved = object.MaxFileSize
 	}
 	h.released = true
 	fl.store.Tx.Remove(&h.record)

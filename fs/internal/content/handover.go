@@ -64,7 +64,7 @@ func (fl *File) saveState() {
 		Mapped: fl.mapped, Reported: uint8(fl.reported), Lost: fl.saved.Lost,
 		Losses: fl.losses, LossesAtOpen: fl.lossesAtOpen, LossesSeen: fl.lossesSeen, LossesSynced: fl.lossesSynced,
 		ReserveIn: fl.reserveIn, Granted: fl.granted, Uncovered: fl.uncovered, Overdue: fl.overdue != nil, Replacing: fl.replacing,
-		Seen: fl.seen, User: uint32(fl.soleUser()), Late: fl.late}
+		Seen: fl.seen, User: uint32(fl.soleUser()), Late: fl.late, Tail: object.MaxFileSize - fl.tail, Moved: object.MaxFileSize - fl.moved}
 	if fl.flushing != nil {
 		v.Seen = fl.flushingSeen
 	}
@@ -170,6 +170,7 @@ func (r *Reader) inheritFile(record journal.Record, v journal.File, handles []*H
 	fl.record, fl.saved, fl.mapped, fl.reported = record, v, v.Mapped, min(reporter(v.Reported), byFsync)
 	fl.losses, fl.lossesAtOpen, fl.lossesSeen, fl.lossesSynced, fl.lost = v.Losses, v.LossesAtOpen, v.LossesSeen, v.LossesSynced, v.Lost.Err()
 	fl.reserveIn, fl.granted, fl.uncovered, fl.replacing = v.ReserveIn, v.Granted, v.Uncovered, v.Replacing
+	fl.tail, fl.moved = object.MaxFileSize-v.Tail, object.MaxFileSize-v.Moved
 	fl.changes = 1 // the dirty layer's, which come after those of an inherited sender
 	fl.seen, fl.flushingSeen, fl.users = v.Seen, v.Seen, []op.User{op.User(v.User)}
 	fl.Ticket.Store(v.Ticket)

@@ -20,14 +20,14 @@ const (
 	// lapse is the time without contact after which all that is unsent is late. It is that after which a
 	// mount is unsure of its locks.
 	lapse = 20 * time.Second
-	// maxRefreshes is how often a flush that is not late looks at its file again, before it drops its
+	// maxRefreshes is how often a request that is not late looks at its file again, before it drops its
 	// condition. A slow writer would otherwise never get past a fast one.
 	maxRefreshes = 2
 	// maxGuarded bounds the ranges in a condition.
 	maxGuarded = api.MaxRanges / 2
 )
 
-var errAppendMoved = object.Errorf(object.KindOvertaken, "an append to the file was late, and is not at the offset that it was given")
+var errAppendMoved = object.Errorf(object.KindOvertaken, "an append to the file was late, and is not at the offset that it was given; close the file, and open it again")
 
 // lateness is the part of a File that says what its unsent changes may replace. File.mu guards it.
 type lateness struct {
@@ -103,37 +103,37 @@ func (s *sender) isLate() bool {
 	return s.fl.late
 }
 
-// winsConflicts reports whether the layer may replace what other clients have written. Programs that lock
+// winsOver reports whether the layer may replace what other clients have made of its file. Programs that lock
 // ranges settle that among themselves, and write so close together that a trail cannot keep them apart.
-func (s *sender) winsConflicts() bool {
+func (s *sender) winsOver(n *object.Inode) bool {
 	s.w.noticeLapse()
-	return !s.isLate() || s.w.LocksRange(s.fl)
+	return !s.isLate() || n.Names() > 0 && s.w.LocksRange(s.fl)
 }
 
-// conditionally makes a request of the layer, and repeats it if it is overtaken but wins. request must put
-// withCondition on it.
-func (s *sender) conditionally(request func() error) error {
-	for {
-		err := request()
-		if !object.IsKind(err, object.KindOvertaken) {
-			s.isLate() // notes how long that has taken
+// conditionally makes a request of the layer with a function for its context. It repeats one that is overtaken,
+// but wins.
+func (s *sender) conditionally(request func(guard func(context.Context) context.Context) error) error {
+	for refreshes := 0; ; refreshes++ {
+		guard := s.withCondition
+		if refreshes > maxRefreshes {
+			guard = func(ctx context.Context) context.Context { return ctx }
+		}
+		err := request(guard)
+		if s.isLate(); !object.IsKind(err, object.KindOvertaken) { // it notes how long that has taken
 			return err
 		}
-		if !s.winsConflicts() {
-			return err
-		}
-		simhook.Reach(simhook.FlushOvertook)
 		ctx, done := s.w.Ops.Background()
 		n, readErr := s.w.Pipeline.GetAttr(ctx, s.fl.ID)
 		if done(); readErr != nil {
 			return readErr
 		}
-		if !s.winsConflicts() {
+		if !s.winsOver(n) {
+			s.fl.Update(n)
 			return err
 		}
+		simhook.Reach(simhook.FlushOvertook)
 		s.fl.mu.Lock()
 		s.fl.flushingSeen = max(s.fl.flushingSeen, n.Change)
-		s.refreshes++
 		s.fl.mu.Unlock()
 	}
 }
@@ -144,7 +144,7 @@ func (s *sender) withCondition(ctx context.Context) context.Context {
 	fl := s.fl
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	if fl.flushingSeen == 0 || s.refreshes > maxRefreshes {
+	if fl.flushingSeen == 0 {
 		return ctx
 	}
 	if s.guarded == nil {
@@ -208,12 +208,11 @@ func (s *sender) noteMoved(offset int64) {
 	}
 }
 
-// checkMoved fails the first change since a late append that reaches past the offset which that was given, unless
-// a program has asked for the file's size in between. The caller holds fl.mu.
+// checkMoved fails a positional change that reaches past the offset which a late append was given. That lasts
+// until the file is emptied, or has no writer. The caller holds fl.mu.
 func (fl *File) checkMoved(to int64) error {
-	if min(to, object.MaxFileSize) <= fl.moved {
-		return nil
+	if min(to, object.MaxFileSize) > fl.moved {
+		return errAppendMoved
 	}
-	fl.moved = object.MaxFileSize
-	return errAppendMoved
+	return nil
 }

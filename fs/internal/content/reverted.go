@@ -102,7 +102,9 @@ func (fl *File) beforeDrop(cause error) {
 
 // truncate sets the file's size in its dirty layer l. The caller holds fl.mu.
 func (fl *File) truncate(l *dirty.Layer, size, now int64) {
-	l.Truncate(size, now)
+	if l.Truncate(size, now); size == 0 {
+		fl.moved = object.MaxFileSize
+	}
 	if t := fl.table; size == 0 && (t.Reverted.Check(fl.ID) != nil || t.losses.HasContentOf(fl.ID)) {
 		fl.replacing = true
 		fl.save() // a successor must find either the truncation or the reverted file

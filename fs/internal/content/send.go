@@ -38,9 +38,8 @@ type sender struct {
 	beforeFence bool
 	changes     uint64 // File.changes when it began
 	// File.mu guards these. heard is when it began or last got a response, by the session's clock.
-	heard     time.Duration
-	refreshes int         // see maxRefreshes
-	guarded   []api.Range // of its condition; nil until it needs them
+	heard   time.Duration
+	guarded []api.Range // of its condition; nil until it needs them
 	// The latest publication only ends the draft. Parallel requests clear this.
 	discarding atomic.Bool
 }
@@ -125,7 +124,7 @@ func (s *sender) newToken(ctx context.Context) (context.Context, cluster.Kept, e
 	if s.job.canceled {
 		return nil, nil, session.ErrLocksLost
 	}
-	ctx, token := s.w.Pipeline.Keep(s.withCondition(ctx))
+	ctx, token := s.w.Pipeline.Keep(ctx)
 	return ctx, token, nil
 }
 

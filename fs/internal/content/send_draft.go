@@ -244,7 +244,7 @@ func (s *sender) extentToDraft(draft object.InodeID, e dirty.Extent) error {
 // changeDraft sends a request that modifies the draft. The free space in its response applies to
 // the file.
 func (s *sender) changeDraft(send func(ctx context.Context) (*object.Inode, error)) error {
-	return s.request(func(ctx context.Context) error {
+	_, err := s.tryRecorded(effect{}, func(ctx context.Context) error {
 		n, err := send(s.w.draftContext(s.fl.stagingContext(ctx), s.fl))
 		if err == nil {
 			s.fl.noteSpace(n)
@@ -252,6 +252,8 @@ func (s *sender) changeDraft(send func(ctx context.Context) (*object.Inode, erro
 		}
 		return err
 	})
+	s.isLate() // it notes how long that has taken
+	return err
 }
 
 func (s *sender) setDraft(d *dirty.Draft) {

@@ -39,7 +39,9 @@ var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster can n
 
 // sendOnce sends such a request. If the outcome is unknown it keeps the token for resolve.
 func (s *sender) sendOnce(does effect, send func(ctx context.Context) error) error {
-	return s.conditionally(func() error { return s.tryOnce(does, send) })
+	return s.conditionally(func(guard func(context.Context) context.Context) error {
+		return s.tryOnce(does, func(ctx context.Context) error { return send(guard(ctx)) })
+	})
 }
 
 // tryOnce is sendOnce with one token.
@@ -64,18 +66,18 @@ func (s *sender) tryOnce(does effect, send func(ctx context.Context) error) erro
 }
 
 // sendRecorded sends a request that is safe to repeat, but would then undo what other clients have written
-// since. A successor asks for its outcome, unless this worker has given up on that. It reports whether some
+// since, or conflict with that. So one that has an effect is resolved after an outage. It reports whether some
 // attempt got no response.
 func (s *sender) sendRecorded(does effect, send func(ctx context.Context) error) (unanswered bool, err error) {
-	err = s.conditionally(func() error {
-		unheard, err := s.tryRecorded(does, send)
+	err = s.conditionally(func(guard func(context.Context) context.Context) error {
+		unheard, err := s.tryRecorded(does, func(ctx context.Context) error { return send(guard(ctx)) })
 		unanswered = unanswered || unheard
 		return err
 	})
 	return unanswered, err
 }
 
-// tryRecorded is sendRecorded with one token.
+// tryRecorded is sendRecorded with one token, and without a condition.
 func (s *sender) tryRecorded(does effect, send func(ctx context.Context) error) (unanswered bool, err error) {
 	ctx, end := s.w.Ops.Background()
 	defer end()
@@ -88,7 +90,11 @@ func (s *sender) tryRecorded(does effect, send func(ctx context.Context) error) 
 	} else {
 		s.pending = &indeterminate{effect: does, token: token, since: time.Now().Round(0)}
 		s.saveProgress()
-		defer func() { s.conclude(err == nil) }()
+		defer func() {
+			if !cluster.LacksVerdict(err) || !unanswered {
+				s.conclude(err == nil)
+			}
+		}()
 	}
 	err = send(ctx)
 	return token.Unheard(), err

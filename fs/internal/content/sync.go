@@ -16,6 +16,8 @@ import (
 
 // This file has the calls that ask for durability, and decides which of them reports a loss.
 
+var errLostEarlier = object.Errorf(object.KindIncomplete, "changes by this user could not be stored and are lost; the mount's log lists them")
+
 // Check fails if a lock taken through the handle, or data written through it, was lost.
 func (w *Writer) Check(h *Handle) error {
 	if h.lost.Load() {
@@ -193,7 +195,9 @@ func (w *Writer) Release(h *Handle, unlock func()) {
 	if h.Writable && h.File.needsReleaseFlush() {
 		err = w.Deliver(h.File)
 	}
-	unlock()
+	if unlock(); err != nil {
+		w.lookBeforeDrop(h.File)
+	}
 	lost, closed := w.Files.close(h, err)
 	for !closed {
 		err = w.Deliver(h.File)
@@ -273,9 +277,18 @@ func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 
 // reportDropped returns an error for all changes that were dropped, queued calls among them.
 func (w *Writer) reportDropped(caller context.Context, last bool) error {
-	defer w.Pipeline.Losses.ReportAll(w.Pipeline.Losses.Count())
-	calls, call := w.Files.calls, op.CallOf(caller)
-	return cmp.Or(w.Files.dropped.report(last, func(err error) { calls.Fail(call, err) }), calls.Failure(call))
+	calls, call, count, user := w.Files.calls, op.CallOf(caller), w.Pipeline.Losses.Count(), op.UserOf(caller)
+	if last {
+		user = 0
+	}
+	err := w.Files.dropped.report(last, func(err error) { calls.Fail(call, err) })
+	w.Pipeline.Losses.ReportAll(user, count, func() {
+		if err == nil { // another user's sync has had that report
+			err = errLostEarlier
+			calls.Fail(call, err)
+		}
+	})
+	return cmp.Or(err, calls.Failure(call))
 }
 
 // SyncAll sends the changes of all files. It also reports, once, changes that were dropped

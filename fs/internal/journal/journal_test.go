@@ -72,7 +72,7 @@ func samples() []Value {
 		&Handle{1, 2, true, false, true, false, 3, 4, 0},
 		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}, false},
 		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}, nil, nil, false},
-		&LostCall{1, at, true, false, 2, 3, false, true, false, 0, false, false},
+		&LostCall{1, at, true, false, 2, 3, false, true, false, 0, false, false, false},
 		&Losses{true},
 		&Dropped{{1, failure}, {Count: 2}},
 		&Publication{1, object.ClientID{2}, `{"draft":"3"}`, false},
@@ -130,8 +130,8 @@ func TestLaterKindsKeepTheirEncoding(t *testing.T) {
 }
 
 func TestUsersAndConditionsAreRecorded(t *testing.T) {
-	for _, want := range []Value{&File{ID: 1, Seen: 2, User: 3, Late: true}, &Handle{ID: 1, User: 2}, &Step{Number: 1, User: 2, Tail: new(int64(0))},
-		&LostCall{Number: 1, User: 2, Content: true}, &LostCall{Number: 1, Withheld: true}} {
+	for _, want := range []Value{&File{ID: 1, Seen: 2, User: 3, Late: true, Tail: 4, Moved: 5}, &Handle{ID: 1, User: 2}, &Step{Number: 1, User: 2, Tail: new(int64(0))},
+		&LostCall{Number: 1, User: 2, Content: true}, &LostCall{Number: 1, Withheld: true, Dropped: true}} {
 		got := reflect.New(reflect.TypeOf(want).Elem()).Interface().(Value)
 		if Decode(Encode(want), got); !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
@@ -150,7 +150,7 @@ func unsentSamples() []Value {
 	token, data, span := Token{object.ClientID{1, 200}, 2, 3}, Bytes{4, 128, 5, 6}, Span{7, 8}
 	attr := Attr{new(uint32(1)), new(uint32(0)), nil, new(int64(2)), new(int64(-3)), nil}
 	return []Value{
-		&File{1, 2, 3, 4, 5, 6, 7, true, 8, 9, 10, 2, Error{}, 11, 12, true, false, true, false, 0, 0, false},
+		&File{1, 2, 3, 4, 5, 6, 7, true, 8, 9, 10, 2, Error{}, 11, 12, true, false, true, false, 0, 0, false, 0, 0},
 		&Dropped{2: {Count: 3}},
 		&Layer{1, 2, -1, 3, 4, 5, 6, attr, 7, true, Progress{1, 2, true, false, true, false, token, true, false, 3, span, 4, false}},
 		&Extent{1, 2, true, data}, &Breaks{1, []int{2, 3}}, &Overwrite{1}, &Spans{1, 2, 3, []Span{span}}, &Draft{1, 2, -1, 3},

@@ -101,6 +101,8 @@ type File struct {
 	Seen uint64
 	User uint32
 	Late bool
+	// Tail and Moved are offsets of appends, which count down from object.MaxFileSize.
+	Tail, Moved int64
 }
 
 func (*File) kind() kind { return kindFile }
@@ -117,6 +119,7 @@ func (v *File) fields(c *codec) {
 	number(c, &v.Seen)
 	number(c, &v.User)
 	c.flags(&v.Late)
+	number(c, &v.Tail, &v.Moved)
 }
 
 // Reverted is a file whose accepted changes the mount has dropped.
@@ -260,6 +263,7 @@ type LostCall struct {
 	User     uint32 // the op.User whose call it was
 	Content  bool   // it was to create Inode, or to change its content
 	Withheld bool   // it was undone because of an earlier loss
+	Dropped  bool   // it is no queued call, but the unflushed changes of Inode
 }
 
 func (*LostCall) kind() kind { return kindLostCall }
@@ -269,7 +273,7 @@ func (v *LostCall) fields(c *codec) {
 	number(c, &v.Time)
 	c.flags(&v.Made, &v.Cause, &v.FileSeen, &v.DirSeen, &v.Reported) // release 0.4.0 uses the next flag
 	number(c, &v.User)
-	c.flags(&v.Content, &v.Withheld)
+	c.flags(&v.Content, &v.Withheld, &v.Dropped)
 }
 
 // Losses says whether an unreported LostCall was forgotten.

@@ -68,13 +68,13 @@ func (l *Losses) Add(f Failed) {
 }
 
 // AddDropped records that the mount has dropped what some users had written to a file. It reports false if
-// that is known, and still unreported. The records have no name, and no directory.
-func (l *Losses) AddDropped(file object.InodeID, users []op.User, cause error) (added bool) {
+// that is known, and still unreported. at has a name only if another client has taken that from the file.
+func (l *Losses) AddDropped(file object.InodeID, at object.Spot, users []op.User, cause error) (added bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, user := range users {
 		if !slices.ContainsFunc(l.calls, func(call lostCall) bool { return call.isDropOf(file) && !call.Reported && call.User == uint32(user) }) {
-			l.add(journal.LostCall{Number: l.count.Add(1), Inode: file, Cause: true, User: uint32(user), Content: true,
+			l.add(journal.LostCall{Number: l.count.Add(1), Inode: file, At: at, Made: at.Name != "", Cause: true, User: uint32(user), Content: true, Dropped: true,
 				Withheld: errors.Is(cause, ErrAfterRefusal)})
 			added = true
 		}
@@ -83,7 +83,12 @@ func (l *Losses) AddDropped(file object.InodeID, users []op.User, cause error) (
 }
 
 func (call *lostCall) isDropOf(file object.InodeID) bool {
-	return call.Inode == file && call.At.Dir == 0
+	return call.Inode == file && call.Dropped
+}
+
+// isFor reports whether a user's sync counts as the call's report. Root's does for all.
+func (call *lostCall) isFor(user op.User) bool {
+	return user == op.UserWithID(0) || user.MayBe(op.User(call.User))
 }
 
 // add appends a record. The caller holds l.mu.
@@ -102,9 +107,9 @@ func (l *Losses) add(call journal.LostCall) {
 	l.unreported.Store(true)
 }
 
-// Report returns whether the fsync of an inode with some names and a ctime has to fail. seen is the
+// Report returns whether a user's fsync of an inode with some names and a ctime has to fail. seen is the
 // count at its descriptor's open or last fsync. failing is called before the report is recorded.
-func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, seen *atomic.Uint64, failing func()) bool {
+func (l *Losses) Report(user op.User, ino object.InodeID, names []object.Spot, ctime int64, seen *atomic.Uint64, failing func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := seen.Swap(l.count.Load())
@@ -122,7 +127,7 @@ func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, se
 		default:
 			continue
 		}
-		if !*flag || l.calls[i].Number > before {
+		if !*flag || l.calls[i].Number > before || !l.calls[i].Reported && l.calls[i].isFor(user) {
 			*flag, reported[l.calls[i].Number] = true, true
 			files[l.calls[i].Inode] = files[l.calls[i].Inode] || l.calls[i].Content
 		}
@@ -131,7 +136,7 @@ func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, se
 		failing()
 	}
 	l.markReported(func(call *lostCall) bool {
-		return reported[call.Number] || files[call.Inode] && call.isDropOf(call.Inode)
+		return call.isFor(user) && (reported[call.Number] || files[call.Inode] && call.Dropped)
 	})
 	return l.overflow || len(reported) > 0
 }
@@ -152,12 +157,17 @@ func (l *Losses) noteUnreported() {
 	l.unreported.Store(l.overflow || slices.ContainsFunc(l.calls, func(call lostCall) bool { return !call.Reported }))
 }
 
-// ReportAll records that a flush of the whole mount has reported the first calls that were lost.
-func (l *Losses) ReportAll(count uint64) {
+// ReportAll records that a user's flush of the whole mount reports the first calls that were lost. It calls
+// failing before that, if any of them has kept a user from destroying data.
+func (l *Losses) ReportAll(user op.User, count uint64, failing func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	reports := func(call *lostCall) bool { return !call.Reported && call.Number <= count && call.isFor(user) }
+	if slices.ContainsFunc(l.calls, func(call lostCall) bool { return call.Cause && reports(&call) }) {
+		failing()
+	}
 	l.setOverflow(l.overflow && count < l.count.Load())
-	l.markReported(func(call *lostCall) bool { return !call.Reported && call.Number <= count })
+	l.markReported(reports)
 }
 
 // HasContentOf reports whether a file has lost content, and no program has learned that.

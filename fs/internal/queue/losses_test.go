@@ -33,7 +33,7 @@ func TestAnyReportOfALostRenameEndsTheBlock(t *testing.T) {
 			fails := func(inode object.InodeID, names ...object.Spot) bool { // through a new descriptor
 				var seen atomic.Uint64
 				seen.Store(l.Count())
-				return l.Report(inode, names, 0, &seen, func() {})
+				return l.Report(0, inode, names, 0, &seen, func() {})
 			}
 
 			if fails(unrelated) || l.Allows(Destroyer{}) {
@@ -59,12 +59,12 @@ func TestDescriptorThatWasOpenReportsALossThatAnotherHasReported(t *testing.T) {
 	var l Losses
 	var fileSeen, dirSeen atomic.Uint64 // both are open before the loss
 	l.Add(Failed{Step: &Step{Step: api.Step{Op: api.StepRename, Inode: file, Dir: oldDir, Name: "old", NewDir: newDir, NewName: "new"}}})
-	if !l.Report(oldDir, nil, 0, &dirSeen, func() {}) {
+	if !l.Report(0, oldDir, nil, 0, &dirSeen, func() {}) {
 		t.Fatal("the fsync of the directory succeeds")
 	}
 	const writtenSince = math.MaxInt64
 	for _, want := range []bool{true, false} {
-		if got := l.Report(file, nil, writtenSince, &fileSeen, func() {}); got != want {
+		if got := l.Report(0, file, nil, writtenSince, &fileSeen, func() {}); got != want {
 			t.Errorf("the fsync of the file fails: %t, want %t", got, want)
 		}
 	}

@@ -131,9 +131,9 @@ func (m *mount) observe(c *client.Client, isDead func() bool) *client.Client {
 			m.noteQueued(s, number)
 		}
 	}
-	c.Files.OnDrop = func(file object.InodeID, cause error, unreported bool) {
+	c.Files.OnDrop = func(file object.InodeID, at object.Spot, cause error, unreported bool) {
 		if a := m.arena.Load(); a != nil && !m.crashed.Load() && !isDead() {
-			a.NoteLoss(model.Loss{Client: m.Client, Inode: model.Number(file), Content: true, Known: !unreported,
+			a.NoteLoss(model.Loss{Client: m.Client, Inode: model.Number(file), At: model.Spot{Dir: model.Number(at.Dir), Name: at.Name}, Content: true, Known: !unreported,
 				Withheld: errors.Is(cause, queue.ErrAfterRefusal), Cause: cause})
 		}
 	}

@@ -3,6 +3,7 @@ package simulate
 import (
 	"context"
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -87,10 +88,15 @@ func TestLossStopsDestructionByItsUserOnly(t *testing.T) {
 				t.Errorf("%s by another user returns %v, or does nothing", name, err)
 			}
 		}
+		l.become(1001)
+		_ = l.syncRoot()
 		l.become(1000)
+		if l.core.Unlink(l.ctx, l.at("unlink")) == nil {
+			t.Error("another user's sync counts as the report")
+		}
 		log := l.reopen(l.ctx, "overwrite", syscall.O_WRONLY)
 		must(t, errors.Join(l.put(log, -1, "more"), l.core.Sync(l.ctx, l.program, log), l.core.Rename(l.ctx, l.at("overwrite"), l.at("rotated"), api.RenameFlags{})))
-		if l.core.Release(log); l.core.SyncAll(l.ctx) == nil {
+		if l.core.Release(log); l.syncRoot() == nil {
 			t.Fatal("the sync hides the loss")
 		}
 		for name, destroy := range destructions() {
@@ -98,7 +104,34 @@ func TestLossStopsDestructionByItsUserOnly(t *testing.T) {
 				t.Errorf("%s after the report: %v", name, err)
 			}
 		}
-		must(t, l.core.SyncAll(l.ctx))
+		must(t, l.syncRoot())
+	})
+}
+
+// syncRoot is sync of the mount point.
+func (l *laptop) syncRoot() error {
+	d := l.core.OpenDir(l.root)
+	defer l.core.ReleaseDir(d)
+	return l.core.SyncRoot(l.ctx, d, nil)
+}
+
+func TestLossOfAReplacedFileIsReportedByItsName(t *testing.T) {
+	onLaptop(t, func(t *testing.T, l *laptop) {
+		l.store("source")
+		h := l.opened("doc")
+		must(t, errors.Join(l.put(h, -1, "own"), l.admin.Hold(t.Context(), []object.InodeID{h.File.ID})))
+		must(t, errorOf(l.admin.Put(t.Context(), bucket, "doc", strings.NewReader("other"), api.PutOptions{})))
+		l.slept.Add(int64(time.Minute))
+		closed := l.close(h)
+		if l.core.Release(h); closed == nil || l.core.Unlink(l.ctx, l.at("source")) == nil {
+			t.Fatalf("the close returns %v, or the source is removed", closed)
+		}
+		h = l.reopen(l.ctx, "doc", syscall.O_RDONLY)
+		defer l.core.Release(h)
+		if l.core.Sync(l.ctx, l.program, h) == nil {
+			t.Error("fsync hides the loss")
+		}
+		must(t, l.core.Unlink(l.ctx, l.at("source")))
 	})
 }
 

@@ -212,6 +212,59 @@ func TestLateWriteAppliesOnlyToTheStateThatItSaw(t *testing.T) {
 	}
 }
 
+// The removal leaves the file as a noncurrent version.
+func TestLateWriteConflictsInAVersionedBucket(t *testing.T) {
+	onLaptop(t, func(t *testing.T, l *laptop) {
+		must(t, errorOf(l.admin.SetVersioning(t.Context(), bucket, true)))
+		for _, r := range races() {
+			lost := l.runRace(r, func(h *client.Handle, other func()) {
+				other()
+				l.slept.Add(int64(time.Minute))
+				_ = l.close(h)
+			})
+			if got := l.stored(r.name); got != r.late || lost != r.lost {
+				t.Errorf("%s: the file has %q, want %q; a loss is reported: %t", r.name, got, r.late, lost)
+			}
+		}
+	})
+}
+
+// The request arrives, and its response is lost for longer than the mount waits.
+func TestLateWriteLearnsTheOutcomeThatItHasMissed(t *testing.T) {
+	for name, c := range map[string]struct {
+		own           func(*laptop, *client.Handle) error
+		before, after bool // the other client writes
+		want          string
+	}{
+		"stored":  {own: ownPut(0, "aa"), after: true, want: "Ba23456789"},
+		"refused": {own: then(ownSet(api.SetAttr{Size: new(int64(0))}), ownPut(0, "aa")), before: true, want: "B123456789"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onLaptopWith(t, false, func(t *testing.T, l *laptop) {
+				h := l.opened("doc")
+				defer l.core.Release(h)
+				if must(t, c.own(l, h)); c.before {
+					must(t, l.otherPuts(h.File.ID, 0, "B"))
+				}
+				for _, n := range l.cluster.Nodes {
+					sim.Net(t).CutOneWay(n.Host, l.host)
+				}
+				if l.close(h) == nil {
+					t.Fatal("the close has succeeded")
+				}
+				if c.after {
+					must(t, l.otherPuts(h.File.ID, 0, "B"))
+				}
+				l.plug()
+				lost := l.core.SyncAll(l.ctx) != nil
+				if err := l.core.SyncAll(l.ctx); err != nil || lost != c.before || l.stored("doc") != c.want {
+					t.Errorf("the file has %q; a loss is reported: %t; the next sync returns %v", l.stored("doc"), lost, err)
+				}
+			})
+		})
+	}
+}
+
 func TestLastFlushWinsBetweenMountsInContact(t *testing.T) {
 	onLaptop(t, func(t *testing.T, l *laptop) {
 		for _, r := range races() {
@@ -286,8 +339,12 @@ func TestWriteThatBuildsOnAMovedAppendIsRefused(t *testing.T) {
 			must(t, l.put(h, -1, record))
 			must(t, l.otherPuts(h.File.ID, -1, "BB"))
 			l.slept.Add(int64(time.Minute))
-			if l.put(h, 14, "6") == nil {
-				t.Error("the write is accepted")
+			for range 2 {
+				if l.put(h, 14, "6") == nil {
+					t.Error("the write is accepted")
+				}
+				_, _, err := l.core.GetAttr(l.ctx, h.File.ID) // by another program
+				must(t, err)
 			}
 			if must(t, l.core.Sync(l.ctx, l.program, h)); l.stored("log") != whole {
 				t.Errorf("the file has %q", l.stored("log"))
