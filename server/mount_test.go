@@ -170,11 +170,11 @@ func TestMountOfSomeBuckets(t *testing.T) {
 	// What she may only read.
 	contents(filepath.Join(lent, "old"), "of root")
 	refused("a new file", os.WriteFile(filepath.Join(lent, "new"), nil, 0o644), syscall.EACCES)
-	refused("writing", os.WriteFile(filepath.Join(lent, "old"), []byte("x"), 0o644), syscall.EACCES)
+	_, err = os.OpenFile(filepath.Join(lent, "old"), os.O_WRONLY|os.O_TRUNC, 0)
+	refused("opening for writing", err, syscall.EACCES)
 	top, err := os.Open(mine)
 	check(t, err)
-	refused("a sync of the mount after that", top.Sync(), syscall.EACCES)
-	eventually(t, "a sync has reported the loss for the last time", func() bool { return top.Sync() == nil })
+	check(t, top.Sync()) // nothing was accepted, so nothing is lost
 	check(t, top.Close())
 	refused("removing", os.Remove(filepath.Join(lent, "old")), syscall.EACCES)
 	refused("a link out of it", os.Link(filepath.Join(lent, "old"), filepath.Join(hers, "link")), syscall.EACCES, syscall.EXDEV)

@@ -59,6 +59,7 @@ func TestSuccessorRepeatsNoUnlinkOverALaterFile(t *testing.T) {
 				c.kill(p)
 				p.check(<-theirs)
 				time.Sleep(time.Until(began.Add(45 * time.Second)))
+				p.askFor(lock)
 				heal()
 				err := <-unlinked
 				if got := p.stored(p.root)[at.Name]; !strings.Contains(got, "theirs") || p.kept.Kills() != 1 {
@@ -122,6 +123,7 @@ func TestSuccessorRepeatsNoUnlinkUnderLostLocks(t *testing.T) {
 				p.kept.Kill()
 				p.check(errorOf(p.admin.Put(p.ctx, bucket, at.Name, strings.NewReader("theirs"), api.PutOptions{})))
 				time.Sleep(time.Until(began.Add(45 * time.Second)))
+				p.askFor(lock)
 				p.kept.KillAfter(commits)
 				heal()
 				err := <-unlinked

@@ -398,6 +398,7 @@ func TestSuccessorSendsNothingUnderLostLocks(t *testing.T) {
 			heal := p.cutOff()
 			p.kept.Kill()
 			time.Sleep(45 * time.Second)
+			p.askFor(lock)
 			p.kept.KillAfter(commits)
 			heal()
 			time.Sleep(15 * time.Second)
@@ -410,7 +411,14 @@ func TestSuccessorSendsNothingUnderLostLocks(t *testing.T) {
 	})
 }
 
-// The kill meets an unlock that waits for the calls which its lock has guarded, and the session then expires.
+// askFor has another client want the lock of a file, which ends the mount's lapsed session.
+func (p *keptProgram) askFor(h *client.Handle) {
+	if conflict, err := p.admin.TestLock(p.ctx, h.File.ID, wholeLock); conflict != nil || err != nil {
+		p.t.Fatalf("the silent mount keeps its lock: %+v, %v", conflict, err)
+	}
+}
+
+// The kill meets an unlock that waits for the calls which its lock has guarded, and the session then ends.
 func TestSuccessorSendsNothingUnderALockThatWasBeingReleased(t *testing.T) {
 	t.Parallel()
 	withKeptProgram(t, &scenario{}, true, func(p *keptProgram) {
@@ -421,6 +429,7 @@ func TestSuccessorSendsNothingUnderALockThatWasBeingReleased(t *testing.T) {
 		time.Sleep(time.Second)
 		p.kept.Kill()
 		time.Sleep(45 * time.Second)
+		p.askFor(lock)
 		heal()
 		<-released
 		time.Sleep(15 * time.Second)
