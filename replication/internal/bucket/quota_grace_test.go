@@ -22,7 +22,7 @@ func wantAccepted(t *testing.T, n *Node, g *Grantee, bytes, want int64) {
 
 func TestGraceOfANewQuotaIsBoundedForAllClients(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		const ceiling = 1 << 30
+		const ceiling = 1000 + 1<<30
 		nodes := NodesOf(t, 1, 1, 2)
 		n := nodes[0]
 		BucketWithScheme(t, n, "box", object.DefaultScheme)
@@ -43,6 +43,26 @@ func TestGraceOfANewQuotaIsBoundedForAllClients(t *testing.T) {
 		wantAccepted(t, n, first, 1, 1)
 		time.Sleep(11 * time.Minute)
 		wantAccepted(t, n, second, 1, 0)
+	})
+}
+
+func TestGraceOutlastsAQuotaThatOthersFill(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const quota = 2 << 30
+		nodes := NodesOf(t, 1, 1, 2)
+		n := nodes[0]
+		BucketWithScheme(t, n, "box", object.DefaultScheme)
+		root := BoxRoot(t, n)
+		mount, other := NewGrantee(t, n, root, "mount"), NewGrantee(t, n, root, "other")
+		LimitBox(t, nodes, replication.Quota{Bytes: quota})
+		r, err := n.Reserve(replication.WithToken(t.Context(), other.Next()), root, replication.ReserveOptions{Least: quota, Most: quota})
+		if Must(t, err); r.Bytes != quota {
+			t.Fatalf("the other client has %d bytes", r.Bytes)
+		}
+
+		wantAccepted(t, n, mount, 1<<30+1, 0)
+		wantAccepted(t, n, mount, 5000, 5000)
+		Must(t, mount.Write(n, 5000))
 	})
 }
 

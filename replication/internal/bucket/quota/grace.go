@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -30,7 +31,9 @@ func (enf *Enforcer) GraceFor(ctx context.Context, bucket object.InodeID, bytes 
 	if err != nil || t.used == (BucketHoldings{}) {
 		return control.Grace{}
 	}
-	return control.Grace{Ceiling: t.used.Usage.Bytes + graceBytes, Until: enf.Cluster.Now().Add(graceLife).UnixNano()}
+	// Other writers may fill the quota before a mount learns of it.
+	full := min(max(t.used.Usage.Bytes, bytes), math.MaxInt64-graceBytes)
+	return control.Grace{Ceiling: full + graceBytes, Until: enf.Cluster.Now().Add(graceLife).UnixNano()}
 }
 
 // withGrace returns the quota against which a request is granted, and the request as that allows it.

@@ -40,7 +40,7 @@ func TestReservationsAreBounded(t *testing.T) {
 	for bucket := range object.InodeID(maxReservations/maxBucketReservations + 1) {
 		granted := 0
 		for range maxBucketReservations + 1 {
-			if _, _, err := rs.request(reservationKey{types.RandomID(), bucket}, 1, 0); err == nil {
+			if _, _, _, err := rs.request(reservationKey{types.RandomID(), bucket}, 1, 0, 0); err == nil {
 				granted++
 			}
 		}
@@ -48,4 +48,26 @@ func TestReservationsAreBounded(t *testing.T) {
 			t.Fatalf("bucket %d has %d, want %d", bucket, granted, want)
 		}
 	}
+}
+
+func TestPendingRequestsOfATenantShareOneBound(t *testing.T) {
+	t.Parallel()
+	const share = 100
+	var rs reservations
+	request := func(user string, want, wantMore int64) *reservation {
+		t.Helper()
+		r, _, more, err := rs.request(reservationKey{types.RandomID(), 1}, want, tenantOf(user), share)
+		if err != nil || more != wantMore {
+			t.Fatalf("%q requests %d of %d bytes, want %d: %v", user, more, want, wantMore, err)
+		}
+		return r
+	}
+	rs.grant(request("ana", 30, 30), 30, 30)
+	pending := request("ana", 50, 50)
+	request("ana", 50, 20)
+	request("ana", 50, 0)
+	request("bob", 500, share)
+	request("", 500, 500)
+	rs.grant(pending, 50, 0)
+	request("ana", 500, 50)
 }

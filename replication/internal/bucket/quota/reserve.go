@@ -106,6 +106,7 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut txn.Mutation, dir object.I
 // reserveHere makes a reservation in this node's memory.
 func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, scheme object.Scheme, o ReserveOptions) (Reservation, error) {
 	want, tenant := o.Least, tenantOf(o.Tenant)
+	var share int64
 	if o.Most > o.Least || tenant != 0 {
 		estimate, err := enf.headroomOf(ctx, scheme, tenant, time.Time{})
 		if err != nil {
@@ -113,17 +114,14 @@ func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, scheme
 		}
 		has := enf.reservations.granted(key)
 		want += min(o.Most-o.Least, max(0, estimate.available+has-o.Least)/spareDivisor)
-		if tenant != 0 { // even a request that is refused takes space from others until then
-			want = min(want, max(has, estimate.left))
-		}
+		share = estimate.left
 	}
 	// Record the request before polling the other nodes, so that of two requests for the last space
 	// at least one sees the other.
-	r, more, err := enf.reservations.request(key, want, tenant)
+	r, had, more, err := enf.reservations.request(key, want, tenant, share)
 	if err != nil || more == 0 {
-		return Reservation{Bytes: want}, err
+		return Reservation{Bytes: had, Contested: had < o.Least && share >= o.Least}, err
 	}
-	had := want - more
 	now, err := enf.headroomOf(ctx, scheme, tenant, time.Now())
 	if got := min(more, now.available+more); err == nil && had+got >= o.Least {
 		enf.reservations.grant(r, more, max(0, got))
@@ -252,9 +250,12 @@ func (rs *reservations) list() (all []reservationInfo) {
 	return all
 }
 
-// request renews a reservation and lowers it to want. If want is higher, it returns the difference,
-// and the caller must call grant.
-func (rs *reservations) request(key reservationKey, want int64, tenant tenantID) (r *reservation, more int64, err error) {
+// request renews a reservation and lowers it to want, which leaves had. If want is higher, it requests
+// more, and the caller must call grant.
+//
+// Even a request that will be refused takes space from others until then. So a tenant requests only as
+// much as keeps all of its reservations and requests within share.
+func (rs *reservations) request(key reservationKey, want int64, tenant tenantID, share int64) (r *reservation, had, more int64, err error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.sweep()
@@ -266,7 +267,7 @@ func (rs *reservations) request(key reservationKey, want int64, tenant tenantID)
 			}
 		}
 		if len(rs.all) >= maxReservations || inBucket >= maxBucketReservations {
-			return nil, 0, object.Errorf(object.KindBusy,
+			return nil, 0, 0, object.Errorf(object.KindBusy,
 				"this node already has %d reservations, %d in this bucket: try another node, or write without one", len(rs.all), inBucket)
 		}
 		if rs.all == nil {
@@ -277,8 +278,21 @@ func (rs *reservations) request(key reservationKey, want int64, tenant tenantID)
 	}
 	r.bytes, r.tenant, r.until = min(r.bytes, want), tenant, time.Now().Add(reservationLease)
 	more = want - r.bytes
+	if tenant != 0 {
+		more = min(more, max(0, share-rs.takenBy(tenant)))
+	}
 	r.requested += more
-	return r, more, nil
+	return r, r.bytes, more, nil
+}
+
+// takenBy sums a tenant's reservations and requests. The caller holds rs.mu.
+func (rs *reservations) takenBy(tenant tenantID) (sum int64) {
+	for _, r := range rs.all {
+		if r.tenant == tenant {
+			sum += r.bytes + r.requested
+		}
+	}
+	return sum
 }
 
 // grant resolves a request by adding got bytes to the reservation.
