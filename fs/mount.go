@@ -95,11 +95,14 @@ func mountFirst(ctx context.Context, o Options) (*Server, error) {
 }
 
 // keepRoot asks the cluster to keep the mounted directory. The mount works without that, as it must with a
-// node of 0.5.0 or the target of a mirror.
+// node of 0.5.0, the target of a mirror, or a user who may only read.
 func keepRoot(ctx context.Context, o Options, t client.Target) {
 	ctx, cancel := context.WithTimeout(ctx, o.OpTimeout)
 	defer cancel()
-	if err := t.Keep(ctx); err != nil {
+	switch err := t.Keep(ctx); {
+	case object.IsKind(err, object.KindPermission):
+		o.Logger.Debug("the user may only read, so the mount does not keep its directory", "dir", o.Dir)
+	case err != nil:
 		o.Logger.Warn("the mounted directory vanishes if its last object is deleted, and must then be mounted again", "dir", o.Dir, "error", err)
 	}
 }
@@ -347,6 +350,7 @@ func mountOptions(o Options) *fuse.MountOptions {
 		EnableLocks:   !o.LocalLocks,
 		Debug:         o.Debug,
 		Logger:        slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+		// procfs.CurrentWrite relies on the absence of CAP_ASYNC_DIO.
 		ExtraCapabilities: fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_DIRECT_IO_ALLOW_MMAP |
 			fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT | fuse.CAP_EXPORT_SUPPORT,
 		DisabledCapabilities: o.masked.Flags(),

@@ -117,7 +117,7 @@ func inodeRoutes() map[string]inodeRoute {
 			changes: true, two: true},
 		"POST /fs/dirs/:inode/snap":    {body: func(on, with target) string { return fmt.Sprintf(`{"name":"%s","inode":"%s"}`, on.name, with.file) }, changes: true, two: true},
 		"POST /fs/dirs/:inode/room":    {body: text(`{"least":1,"most":1}`), changes: true},
-		"POST /fs/dirs/:inode/keep":    {},
+		"POST /fs/dirs/:inode/keep":    {changes: true},
 		"GET /fs/usage":                {query: "?inode=INODE"},
 		"GET /fs/dirs/:inode/versions": {},
 		"POST /fs/dirs/:inode/tmpfile": {body: text(`{"session":"` + session + `","node":{"type":"file"}}`), changes: true},

@@ -1415,7 +1415,7 @@ paths:
       operationId: keepDir
       x-mount-only: true
       summary: Keep a directory when its last object is deleted
-      description: An implicit directory becomes explicit, and so has a key of its own. A mount asks this for its root. The read role suffices.
+      description: An implicit directory becomes explicit, and so has a key of its own. A mount asks this for its root. Requires the write role.
       responses: {"204": {description: It is explicit}, default: {$ref: "#/components/responses/Problem"}}
   /fs/accessed:
     post:

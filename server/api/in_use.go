@@ -23,8 +23,8 @@ func setPairs(ctx context.Context, h http.Header) {
 	}
 }
 
-// KeepDir makes a directory remain when its last object is deleted. A mount asks that for its root, so the
-// read role suffices. Nodes of 0.5.0 answer with KindNotFound.
+// KeepDir makes a directory remain when its last object is deleted. That adds a key to listings, so
+// it needs the write role. Nodes of 0.5.0 answer with KindNotFound.
 func (c *Client) KeepDir(ctx context.Context, dir object.InodeID) error {
 	return c.doJSON(ctx, &call{op: "keep", method: "POST", path: "/fs/dirs/" + dir.String() + "/keep", mutation: true}, nil)
 }

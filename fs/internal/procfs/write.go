@@ -16,7 +16,9 @@ type WriteCall struct {
 	Flags      uint64
 }
 
-// CurrentWrite returns the call of a thread that waits for a write.
+// CurrentWrite returns the call of a thread that waits for a write. Every writer does, even with AIO or
+// io_uring, as long as the mount does not ask for FUSE_ASYNC_DIO. With that, the thread could be running, or
+// in a call on another file.
 func CurrentWrite(thread uint32) WriteCall {
 	const flagsAt = 6 // after the number, the descriptor, the vector, its length and two words of the offset
 	call := awaitCall(thread, runTimeout)

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -60,6 +61,22 @@ func TestDirectoryInUseOutlastsItsLastObject(t *testing.T) {
 		}
 		WantKeys(t, n, "")
 		CheckAtRest(t, n)
+	})
+}
+
+func TestDirectoryOfVersionsCannotBeKept(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := VersionedNode(t), t.Context()
+		MustPut(t, n, "a/b/file", []byte("old"))
+		MustPut(t, n, "a/b/file", []byte("new"))
+		dir := BoxRoot(t, n)
+		for _, name := range []string{paths.VersionsDir, "a", "b"} {
+			var err error
+			dir, err = n.Parts.Paths.WithVersions().Subdir(ctx, dir, name)
+			Must(t, err)
+			assert.Kind(t, n.KeepDir(ctx, dir), object.KindInvalid)
+		}
+		Must(t, n.KeepDir(ctx, Mkdirs(t, n, "a", "b")))
 	})
 }
 

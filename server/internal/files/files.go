@@ -81,7 +81,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/hold", rest.Urgent, rest.Read|rest.Scoped, s.addOpenRefs)
 	handle("POST", "/fs/release", rest.Urgent, rest.Read|rest.Scoped, s.dropOpenRefs)
 	handle("POST", "/fs/accessed", rest.Counted, rest.Read|rest.Scoped, s.accessed)
-	handle("POST", "/fs/dirs/:inode/keep", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.keepDir))
+	handle("POST", "/fs/dirs/:inode/keep", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.keepDir))
 	handle("POST", "/fs/dirs/:inode/room", rest.Urgent, rest.Write|rest.Scoped, rest.With(rest.Inode, s.reserve))
 	handle("GET", "/fs/contents", rest.Counted, rest.Read|rest.Scoped, s.smallFiles)
 	handle("GET", "/fs/usage", rest.Counted, rest.Read|rest.Scoped, s.usage)

@@ -45,6 +45,12 @@ func (ed *Editor) Keep(ctx context.Context, id object.InodeID) error {
 	case !dir.Implicit:
 		return nil
 	}
+	switch hidden, err := ed.Paths.HoldsVersions(ctx, dir); {
+	case err != nil:
+		return err
+	case hidden:
+		return object.Errorf(object.KindInvalid, "inode %s is a directory of noncurrent versions, which ends with the last of them", id)
+	}
 	// The condition fails if it has become explicit, with a Last-Modified that must stay.
 	keep := &namespace.SetAttr{Inode: id, Explicit: true, KeepCtime: true, Cond: namespace.Cond{NoneMatch: []string{"*"}}}
 	_, err = ed.Coord.Apply(ctx, id.Partition(), &namespace.Command{SetAttr: keep})

@@ -49,7 +49,30 @@ func (res *Resolver) BucketRoot(ctx context.Context, dir object.InodeID) (object
 		}
 		dir = i.Parent
 	}
-	return 0, object.Errorf(object.KindCorrupt, "the ancestors of inode %s form a cycle: run \"bucketdb cluster check\"", dir)
+	return 0, errCycleAbove(dir)
+}
+
+func errCycleAbove(dir object.InodeID) error {
+	return object.Errorf(object.KindCorrupt, "the ancestors of inode %s form a cycle: run \"bucketdb cluster check\"", dir)
+}
+
+// HoldsVersions reports whether a directory is its bucket's VersionsDir, or is below that.
+func (res *Resolver) HoldsVersions(ctx context.Context, dir *object.Inode) (bool, error) {
+	if dir.Parent == object.RootInode || dir.Parent == 0 {
+		return false, nil
+	}
+	for range object.MaxPath {
+		parent, err := res.Coord.DirAtRest(ctx, dir.Parent, nil)
+		if err != nil {
+			return false, err
+		}
+		if parent.Parent == object.RootInode {
+			hidden, err := res.WithVersions().Subdir(ctx, parent.ID, VersionsDir)
+			return hidden == dir.ID, err
+		}
+		dir = parent
+	}
+	return false, errCycleAbove(dir.ID)
 }
 
 // DirName returns the name of dir in parent.
