@@ -39,7 +39,7 @@ type Service struct {
 // New returns a service without references. Call Run.
 func New(d Deps) *Service {
 	return &Service{Deps: d, releases: releases{
-		at: cache.NewLRU[reference, time.Duration](maxReleases), unchecked: map[object.PartitionID][]reference{}}}
+		at: cache.NewLRU[reference, time.Duration](maxReleases), unchecked: map[object.PartitionID][]release{}}}
 }
 
 // Acquire takes or renews a session's open-file references. Each lasts until Release. One that this node has
@@ -199,6 +199,8 @@ func (svc *Service) confirmUnlinked(
 
 // Release drops a session's open-file references. Parked ones follow in the background.
 func (svc *Service) Release(_ context.Context, session object.ClientID, inos []object.InodeID) error {
+	// A reference that is taken from now on stays unparked for a lease. Half of that is left for the clocks' errors.
+	parkedBy := svc.Cluster.Earliest().Add(svc.LeasePeriod / 2).UnixNano()
 	for _, ino := range inos {
 		p, err := svc.Coord.Partition(ino.Partition())
 		if err != nil {
@@ -208,7 +210,7 @@ func (svc *Service) Release(_ context.Context, session object.ClientID, inos []o
 		p.WakeGC()
 		if absence.IsAllowed(svc.Cluster) {
 			svc.releases.at.Add(reference{ino, session}, svc.Cluster.Uptime())
-			svc.releases.queue(p.ID, reference{ino, session})
+			svc.releases.queue(p.ID, release{reference{ino, session}, parkedBy})
 		}
 	}
 	return nil

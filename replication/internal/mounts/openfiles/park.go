@@ -36,16 +36,24 @@ type reference struct {
 	Session object.ClientID `cbor:"2,keyasint"`
 }
 
+// release is a reference that was released, and may be parked.
+type release struct {
+	reference
+	// parkedBy is the latest date, in Unix nanoseconds, of a record that the release removes. A later one may be
+	// that of the file's next open.
+	parkedBy int64
+}
+
 // releases has the references that were released at this node. It is safe for concurrent use.
 type releases struct {
 	at cache.LRU[reference, time.Duration] // by Cluster.Uptime
 
 	mu        sync.Mutex
-	unchecked map[object.PartitionID][]reference // they may be parked
+	unchecked map[object.PartitionID][]release
 }
 
 // queue adds references of one partition to those that are unchecked.
-func (r *releases) queue(id object.PartitionID, refs ...reference) {
+func (r *releases) queue(id object.PartitionID, refs ...release) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(refs) > 0 && len(r.unchecked[id]) < maxReleases {
@@ -53,7 +61,7 @@ func (r *releases) queue(id object.PartitionID, refs ...reference) {
 	}
 }
 
-func (r *releases) takeUnchecked(id object.PartitionID) []reference {
+func (r *releases) takeUnchecked(id object.PartitionID) []release {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	defer delete(r.unchecked, id)
@@ -78,7 +86,7 @@ func (svc *Service) Run() {
 }
 
 // followUp is one round for a partition. What fails is left for the next.
-func (svc *Service) followUp(p *txn.Partition, lapsed []pins.Lapsed, released []reference) {
+func (svc *Service) followUp(p *txn.Partition, lapsed []pins.Lapsed, released []release) {
 	ctx, cancel := context.WithTimeout(svc.Background.Context(), roundTimeout)
 	defer cancel()
 	err := svc.unparkReleased(ctx, p, released) // first, since a file may have been opened again
@@ -112,7 +120,7 @@ func (svc *Service) park(ctx context.Context, p *txn.Partition, lapsed []pins.La
 	return nil
 }
 
-func (svc *Service) unparkReleased(ctx context.Context, p *txn.Partition, released []reference) error {
+func (svc *Service) unparkReleased(ctx context.Context, p *txn.Partition, released []release) error {
 	inos := make([]object.InodeID, len(released))
 	for i, r := range released {
 		inos[i] = r.Inode
@@ -123,7 +131,8 @@ func (svc *Service) unparkReleased(ctx context.Context, p *txn.Partition, releas
 	}
 	var remove []namespace.Parked
 	for _, r := range released {
-		if i := slices.IndexFunc(parked[r.Inode], func(p namespace.Parked) bool { return p.Session == r.Session }); i >= 0 {
+		isReleased := func(p namespace.Parked) bool { return p.Session == r.Session && p.Since <= r.parkedBy }
+		if i := slices.IndexFunc(parked[r.Inode], isReleased); i >= 0 {
 			remove = append(remove, parked[r.Inode][i])
 		}
 	}
