@@ -192,7 +192,7 @@ func newTransport(o ClientOptions, connect inject.DialFunc) *transport {
 // Every mutation carries an idempotency token, so a retry never applies it twice. The client
 // retries connection errors and the kinds Unavailable, Overload and Timeout, with jittered backoff.
 // It does not retry a request whose body is partly read and is no io.Seeker, or an append or an
-// exchange after RetryLimit. A request that the user's rate limit refuses is retried for as long as
+// exchange after TokenLife. A request that the user's rate limit refuses is retried for as long as
 // its context lasts, unless Retries is negative.
 //
 // Errors are *object.Error, and wrap a *Problem if the node sent one. Only a node's own response
@@ -214,6 +214,7 @@ type Client struct {
 
 	accepted atomic.Bool // some request has succeeded
 	outlasts atomic.Bool // see OutlastRejections
+	upgraded atomic.Bool // see TokenLife
 }
 
 // NewClient returns a client of the nodes at the given URLs, such as "http://127.0.0.1:9080". An
@@ -307,7 +308,7 @@ type call struct {
 	anyState bool // a node answers it even before it knows its cluster
 
 	cumulative bool        // it is an append or an exchange; see RetryLimit
-	riskedAt   time.Time   // when its first attempt that may have been applied began
+	retryUntil time.Time   // the end of its token's life, from the first attempt that may have been applied
 	unsent     atomic.Bool // its latest attempt has had no connection
 
 	// consume reads the answer as a part of the attempt, so that one that breaks

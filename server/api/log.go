@@ -172,6 +172,9 @@ func (c *Client) Claim(ctx context.Context, r ClaimRequest) (*Claimed, error) {
 	if err := c.doJSON(ctx, k, out); err != nil {
 		return nil, err
 	}
+	if out.Tails {
+		c.upgraded.Store(true)
+	}
 	if len(out.Dirs) != len(r.Dirs) {
 		return nil, k.fail(errNoRecord())
 	}

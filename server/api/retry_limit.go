@@ -14,15 +14,25 @@ import (
 // Most mutations that are applied twice leave what a single, late one would. An append and an exchange
 // do not: they are cumulative, and only their token makes a retry safe.
 
-// RetryLimit is for how long a client retries an append or an exchange that may have been applied,
-// whatever its options say. The cluster forgets a token after twice that time; a node of 0.5.0
-// after 25 hours.
+// RetryLimit is the longest that a client retries an append or an exchange that may have been applied,
+// whatever its options say. The cluster forgets a token after twice that time. See Client.TokenLife.
 const RetryLimit = 24 * time.Hour
 
-// ErrRetryLimit is in the error of a call that has reached RetryLimit. Its kind is KindUnavailable.
+// TokenLife returns for how long the cluster is sure to know a token that is first sent now. That is
+// RetryLimit once Claim has shown that the cluster's upgrade is finished. Until then it is half as long,
+// since a node of 0.5.0 forgets a token after 25 hours, by a clock that may be 6 hours ahead.
+func (c *Client) TokenLife() time.Duration {
+	life := simhook.Size(simhook.SessionIdle, 2*RetryLimit) / 2
+	if c.upgraded.Load() {
+		return life
+	}
+	return min(life, RetryLimit/2)
+}
+
+// ErrRetryLimit is in the error of a call that has outlasted Client.TokenLife. Its kind is KindUnavailable.
 var ErrRetryLimit = errors.New("the cluster was away for too long to say whether it has applied the change")
 
-// retryCheck fails once RetryLimit has passed. A context carries it to the dialer.
+// retryCheck fails once the token's life is over. A context carries it to the dialer.
 type retryCheck func() error
 
 type retryCheckKey struct{}
@@ -38,11 +48,11 @@ func (c *Client) wallClock() time.Time {
 // limitRetry returns the context for an attempt of a cumulative call. The limit counts from the start
 // of the first attempt that may have been applied.
 func (c *Client) limitRetry(ctx context.Context, k *call, kept *Kept) context.Context {
-	if !kept.Unheard() || k.riskedAt.IsZero() {
-		k.riskedAt = c.wallClock()
+	if !kept.Unheard() || k.retryUntil.IsZero() {
+		k.retryUntil = c.wallClock().Add(c.TokenLife())
 		return ctx
 	}
-	end := k.riskedAt.Add(simhook.Size(simhook.SessionIdle, 2*RetryLimit) / 2)
+	end := k.retryUntil
 	return context.WithValue(ctx, retryCheckKey{}, retryCheck(func() error {
 		if c.wallClock().Before(end) {
 			return nil

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"io"
 	"math"
 	"net"
 	"net/http"
@@ -111,5 +112,39 @@ func TestAppendThatHasReachedNoNodeIsRetriedForGood(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The first attempt gets no response, and the machine is then suspended for 20 hours.
+func TestAppendIsRetriedForADayOnlyAfterTheUpgrade(t *testing.T) {
+	for claimed, want := range map[string]int32{`{}`: 1, `{"tails":true}`: 2} {
+		sim.RunSerial(t, func(t *testing.T) {
+			host := sim.Net(t).NewHost()
+			var attempts atomic.Int32
+			node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case strings.HasSuffix(r.URL.Path, "/claim"):
+					w.Header().Set("Content-Type", "application/json")
+					io.WriteString(w, claimed)
+				case attempts.Add(1) > 1:
+					refuse(w, object.KindStale)
+				default:
+					host.SetWallClockAhead(20 * time.Hour)
+					panic(http.ErrAbortHandler)
+				}
+			}))
+			client, err := NewClient([]string{node.URL}, ClientOptions{Env: host.Env(), RetryFor: sim.MaxDuration, Retries: math.MaxInt})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			if _, err := client.Claim(t.Context(), ClaimRequest{}); err != nil {
+				t.Fatal(err)
+			}
+			_, _, err = client.Append(t.Context(), 7, strings.NewReader("line"), WriteOptions{})
+			if attempts.Load() != want || errors.Is(err, ErrRetryLimit) != (want == 1) {
+				t.Errorf("after the claim %s, %d attempts ended with %v", claimed, attempts.Load(), err)
+			}
+		})
 	}
 }

@@ -31,7 +31,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
-	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -170,7 +169,7 @@ func New(t Target, o Options) *Client {
 	c.Ops.SetGate(c.session.Gate())
 	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
 	reads, changes := c.delegator()
-	c.opts.TokenLife = cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)
+	c.opts.TokenLife = cmp.Or(o.TokenLife, tokenLifeOf(b))
 	c.Cache = metacache.New(metacache.Options{
 		Client: reads, Log: o.Log, Journal: o.Journal, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL,
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,

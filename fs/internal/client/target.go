@@ -125,3 +125,12 @@ func checkProtocol(ctx context.Context, b cluster.Backend) error {
 	}
 	return nil
 }
+
+// tokenLifeOf returns for how long the cluster is sure to know a token. The REST client has learned that from
+// checkProtocol, and without that assumes the least.
+func tokenLifeOf(b cluster.Backend) time.Duration {
+	if rest, ok := b.(interface{ TokenLife() time.Duration }); ok {
+		return rest.TokenLife()
+	}
+	return api.RetryLimit / 2
+}
