@@ -36,3 +36,15 @@ func (s *Session) replaceEnded() {
 	s.Fence.Unlock()
 	then()
 }
+
+// leaveUnregistered begins a new session, after the cluster has refused to register the ended one of l. The
+// caller holds s.opening.
+func (s *Session) leaveUnregistered(l *Lease) error {
+	s.Fence.Lock()
+	then := s.replace(l, false)
+	s.Fence.Unlock()
+	if then(); s.Backend.Session() == l.session {
+		return ErrLocksLost
+	}
+	return nil
+}

@@ -74,3 +74,29 @@ func TestLockThatAwaitsTheFenceLetsTheClientLeaveAnEndedSession(t *testing.T) {
 		}
 	})
 }
+
+// evictedBackend refuses to register its first session.
+type evictedBackend struct{ endedBackend }
+
+func (b *evictedBackend) OpenLease(context.Context) (time.Duration, error) {
+	if b.sessions.Load() == 0 {
+		return 0, &object.Error{Kind: object.KindSessionEnded}
+	}
+	return time.Minute, nil
+}
+
+// Revoke moves the open-file references to the next session.
+func TestRefusedRegistrationRevokesItsSession(t *testing.T) {
+	b := &evictedBackend{}
+	s, first := newSession(b), b.Session()
+	var revoked object.ClientID
+	s.Revoke = func(lost bool) func() {
+		if revoked = b.Session(); lost {
+			t.Error("a session without locks has lost some")
+		}
+		return func() {}
+	}
+	if l, err := s.Acquire(t.Context()); err != nil || l.session == first || revoked != first {
+		t.Errorf("the lease is %+v, and session %s was revoked: %v", l, revoked, err)
+	}
+}

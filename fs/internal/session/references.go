@@ -34,7 +34,7 @@ type References struct {
 	open map[object.InodeID]bool
 	// references that were requested; false if the file no longer exists
 	held map[object.InodeID]bool
-	// left has the references that are no longer in held, and that the cluster may still have. It keeps a silent
+	// left has the references that are not in held, and that the cluster may still have. It keeps a silent
 	// client's for a day, so their release is repeated until it succeeds.
 	left    map[object.ClientID]map[object.InodeID]bool
 	removed chan struct{} // closed by the next Remove; nil if nobody waits
@@ -176,7 +176,16 @@ func (r *References) hold(ctx context.Context, inos []object.InodeID) error {
 // request sends one batch. The cluster stops at the first missing file, so this bisects to find it,
 // registers the rest, and does not request that file again.
 func (r *References) request(ctx context.Context, inos []object.InodeID) error {
+	session := r.backend.Session()
 	err := r.backend.Hold(ungated(ctx), inos)
+	if current := r.backend.Session(); err != nil || current != session { // the cluster may have them under either
+		r.mu.Lock()
+		for _, ino := range inos {
+			r.leave(session, ino)
+			r.leave(current, ino)
+		}
+		r.mu.Unlock()
+	}
 	switch half := len(inos) / 2; {
 	case err != nil && !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindStale):
 		return err

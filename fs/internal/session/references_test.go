@@ -115,3 +115,30 @@ func TestReferencesOfAFormerSessionAreReleasedOnceTakenAgain(t *testing.T) {
 		t.Fatalf("in the end, the cluster has %v", cluster)
 	}
 }
+
+func TestReferenceWhoseResponseWasLostIsReleased(t *testing.T) {
+	const ino = object.InodeID(1)
+	var released []object.InodeID
+	r := NewReferences(&stub{
+		hold: func([]object.InodeID) error { return &object.Error{Kind: object.KindTimeout} },
+		release: func(_ object.ClientID, inos []object.InodeID) error {
+			released = append(released, inos...)
+			return nil
+		},
+	}, slog.New(slog.DiscardHandler))
+	round := func() {
+		if err := r.step(func() (context.Context, func()) { return t.Context(), func() {} }, map[object.InodeID]bool{}, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if r.Add(ino); r.Sync(t.Context()) == nil {
+		t.Fatal("the failure is not reported")
+	}
+	if round(); len(released) > 0 {
+		t.Fatal("an open file was released")
+	}
+	r.Remove(ino)
+	if round(); !slices.Equal(released, []object.InodeID{ino}) {
+		t.Fatalf("after the close, %v are released", released)
+	}
+}

@@ -157,7 +157,7 @@ func (s *Session) Acquire(ctx context.Context) (*Lease, error) {
 		l.renewedAt.Store(int64(s.Now()))
 		var err error
 		if l.period, err = s.Backend.OpenLease(ctx); object.IsKind(err, object.KindSessionEnded) {
-			err = s.Backend.NewSession()
+			err = s.leaveUnregistered(l)
 		} else if err == nil {
 			s.lease.Store(l)
 			s.opened.Notify()
