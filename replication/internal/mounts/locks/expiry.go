@@ -3,6 +3,7 @@ package locks
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
@@ -43,9 +44,17 @@ func (mgr *Manager) endLeases(r *txn.Replica) error {
 	if err != nil || term == 0 {
 		return err
 	}
-	v := mgr.renewals.review(term, byState[namespace.LeaseActive], absence.Now(mgr.Cluster, mgr.LeasePeriod), absence.IsAllowed(mgr.Cluster))
+	now := absence.Now(mgr.Cluster, mgr.LeasePeriod)
+	v := mgr.renewals.review(term, byState[namespace.LeaseActive], now, absence.IsAllowed(mgr.Cluster))
 	if err := errors.Join(mgr.markLapsed(v.returned, false, term), mgr.markLapsed(v.lapsed, true, term)); err != nil {
 		return err
+	}
+	if len(v.crowded) > 0 {
+		hasLocks, err := mgr.sessionsWithLocks()
+		if err != nil {
+			return err
+		}
+		v.ending = append(v.ending, mgr.renewals.thinOut(term, v.crowded, hasLocks, now)...)
 	}
 	if expired := firstBatch(v.ending); len(expired) > 0 {
 		simhook.Reach(simhook.LeaseExpired)
@@ -68,6 +77,23 @@ func (mgr *Manager) endLeases(r *txn.Replica) error {
 		}
 	}
 	return mgr.dropLocks(sessionsOf(firstBatch(byState[namespace.LeaseFenced])))
+}
+
+// sessionsWithLocks reads every partition.
+func (mgr *Manager) sessionsWithLocks() (map[object.ClientID]bool, error) {
+	var mu sync.Mutex // guards found
+	found := map[object.ClientID]bool{}
+	return found, mgr.Coord.InEvery(mgr.Background.Context(), fenceConcurrency, func(ctx context.Context, id object.PartitionID) error {
+		return mgr.Coord.InView(ctx, id, func(v *namespace.View) error {
+			locked, err := v.LockedInodes()
+			mu.Lock()
+			defer mu.Unlock()
+			for s := range locked {
+				found[s] = true
+			}
+			return err
+		})
+	})
 }
 
 // firstBatch returns as much of a list as one entry takes. The rest follows in the next rounds.

@@ -2,6 +2,8 @@ package locks
 
 import (
 	"cmp"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -92,7 +94,10 @@ func (r *renewals) contest(term uint64, s object.ClientID, now time.Duration) (l
 }
 
 // verdict has the active sessions whose records have to change.
-type verdict struct{ ending, lapsed, returned []object.ClientID }
+type verdict struct {
+	ending, lapsed, returned []object.ClientID
+	crowded                  []namespace.Lease // all lapsed sessions if they exceed a bound, for thinOut
+}
 
 // review judges all active sessions, and forgets old inactive ones. Unless mayLapse is set, a session ends with
 // its lease.
@@ -120,9 +125,8 @@ func (r *renewals) review(term uint64, active []namespace.Lease, now absence.Tim
 			v.returned = append(v.returned, l.Session)
 		}
 	}
-	describe := func(l namespace.Lease) (string, int64) { return l.User, cmp.Or(l.Lapsed, now.Date.UnixNano()) }
-	for _, l := range absence.Excess(r.bound, kept, describe) {
-		v.ending = append(v.ending, l.Session)
+	if len(absence.Excess(r.bound, kept, func(l namespace.Lease) (string, int64) { return l.User, l.Lapsed })) > 0 {
+		v.crowded = kept
 	}
 	for _, s := range v.ending {
 		r.end(s)
@@ -133,4 +137,26 @@ func (r *renewals) review(term uint64, active []namespace.Lease, now absence.Tim
 		}
 	}
 	return v
+}
+
+// thinOut decides to end the lapsed sessions that lie beyond the bounds. Those without locks go first: a mount
+// does not return to such a session.
+func (r *renewals) thinOut(term uint64, crowded []namespace.Lease, hasLocks map[object.ClientID]bool, now absence.Timer) (ending []object.ClientID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.enterTerm(term) {
+		return nil
+	}
+	silent := slices.DeleteFunc(crowded, func(l namespace.Lease) bool { return now.Awake-r.of(l.Session, now.Awake).at <= r.period })
+	describe := func(l namespace.Lease) (user string, began int64) {
+		if began = cmp.Or(l.Lapsed, now.Date.UnixNano()); !hasLocks[l.Session] {
+			began += math.MinInt64 // before every date
+		}
+		return l.User, began
+	}
+	for _, l := range absence.Excess(r.bound, silent, describe) {
+		r.end(l.Session)
+		ending = append(ending, l.Session)
+	}
+	return ending
 }

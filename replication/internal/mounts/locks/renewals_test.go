@@ -93,9 +93,29 @@ func TestLapsedSessionsAreBounded(t *testing.T) {
 	for i, user := range []string{"few", "many", "many", "many", "many"} {
 		all = append(all, namespace.Lease{Session: object.ClientID{byte(i + 1)}, User: user, Lapsed: int64(i + 1)})
 	}
-	wantSessions(t, "ended within their lease", r.review(1, all, at(0), true).ending)
+	if v := r.review(1, all, at(0), true); len(v.ending)+len(v.crowded) > 0 {
+		t.Fatalf("within their lease, the verdict is %+v", v)
+	}
 	if err := r.renew(1, all[1].Session, time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	wantSessions(t, "ended", r.review(1, all, at(time.Hour), true).ending, all[2].Session)
+	crowded := r.review(1, all, at(time.Hour), true).crowded
+	wantSessions(t, "ended", r.thinOut(1, crowded, nil, at(time.Hour)), all[2].Session)
+	assert.Kind(t, r.renew(1, all[2].Session, time.Hour), object.KindSessionEnded)
+}
+
+func TestSessionsWithoutLocksMakeRoomForASleeper(t *testing.T) {
+	t.Parallel()
+	r := newRenewals()
+	var all []namespace.Lease
+	for i := range 4 {
+		all = append(all, namespace.Lease{Session: object.ClientID{byte(i + 1)}, Lapsed: int64(i + 1)})
+	}
+	sleeper, returning := all[0].Session, all[1].Session
+	r.review(1, all, at(0), true)
+	crowded := r.review(1, all, at(time.Hour), true).crowded
+	if err := r.renew(1, returning, time.Hour+time.Second); err != nil { // while the partitions are read
+		t.Fatal(err)
+	}
+	wantSessions(t, "ended", r.thinOut(1, crowded, map[object.ClientID]bool{sleeper: true}, at(time.Hour)), all[2].Session)
 }
