@@ -4,9 +4,11 @@ import (
 	"context"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -17,9 +19,13 @@ import (
 // databaseOps stands for an owner in file.pending. Its operations take and release the database locks.
 const databaseOps = math.MaxUint64
 
+// maxKeptRetry bounds the pause between two attempts to release database locks that guard refused changes.
+const maxKeptRetry = 4 * time.Second
+
 // database is the part of file that only a database's shared memory uses. It is guarded by file.mu.
 type database struct {
-	// files has the database and its log, for as long as the cluster may have the database locks.
+	// files has the database and its log, for as long as the cluster may have the database locks. The shared
+	// memory itself stands in for a database that LMDB has yet to create.
 	files []object.InodeID
 	// held says that both database locks were granted. Unsent changes of files may rely on them.
 	held bool
@@ -68,6 +74,16 @@ func (m *Manager) enterDatabase(ctx context.Context, fl *file, l object.Lock) (l
 	return leave, nil
 }
 
+// recheckDatabase follows the grant of a shared lock that may have waited. A database may have appeared meanwhile,
+// whose creator has died before it took the database locks.
+func (m *Manager) recheckDatabase(ctx context.Context, fl *file, l object.Lock) error {
+	leave, err := m.enterDatabase(ctx, fl, l)
+	if err == nil {
+		leave()
+	}
+	return err
+}
+
 // isDatabaseUnused reports whether no program has or wants a POSIX lock. The caller holds fl.mu.
 func (fl *file) isDatabaseUnused() bool {
 	isPOSIX := func(l object.Lock) bool { return l.Class == object.LockPOSIX }
@@ -96,23 +112,33 @@ func (m *Manager) changeDatabase(ls *session.Lease, fl *file, change func(*datab
 	return nil
 }
 
-// takeDatabase takes the database locks, and then revalidates the files. It does nothing if there is no database yet:
-// LMDB creates that under its first lock, and then downgrades the lock. KindSessionEnded means that the session has ended.
+// takeDatabase takes the database locks, and then revalidates the files. LMDB creates its database under its first
+// lock, and then downgrades that. Until then, this locks only a lock.mdb, and does nothing for other names.
+// KindSessionEnded means that the session has ended.
 func (m *Manager) takeDatabase(fl *file, shared object.Spot) (err error) {
 	ctx, done := m.Ops.Background()
 	defer done()
 	fl.mu.Lock()
 	ready, files := fl.database.ready, fl.database.files
 	fl.mu.Unlock()
-	if files == nil && !ready {
-		files, err = m.findDatabase(ctx, shared)
+	if ready {
+		return nil
 	}
-	if ready || files == nil {
-		return err
+	if files == nil || files[0] == fl.ino {
+		if files, err = m.findDatabase(ctx, shared); err != nil {
+			return err
+		}
+	}
+	exists := files != nil
+	if !exists {
+		if shared.Name != lmdbLockFile {
+			return nil
+		}
+		files = []object.InodeID{fl.ino}
 	}
 	ls, err := m.Session.Acquire(ctx)
 	if err == nil {
-		err = m.changeDatabase(ls, fl, func(d *database) { d.files = files })
+		err = m.changeDatabase(ls, fl, func(d *database) { d.files, d.held = files, d.held && slices.Equal(d.files, files) })
 	}
 	if err == nil {
 		err = m.send(ls, m.Pipeline, fl.ino, fl.databaseLock(true), tryLock)
@@ -120,7 +146,7 @@ func (m *Manager) takeDatabase(fl *file, shared object.Spot) (err error) {
 	if object.IsKind(err, object.KindInvalid) { // the cluster has not finished its upgrade from 0.5.0
 		return m.changeDatabase(ls, fl, func(d *database) { d.files, d.ready = nil, true })
 	}
-	if err == nil {
+	if err == nil && exists {
 		err = m.send(ls, m.Pipeline, files[0], fl.databaseLock(false), tryLock)
 	}
 	if object.IsKind(err, object.KindPrecondition) {
@@ -135,7 +161,7 @@ func (m *Manager) takeDatabase(fl *file, shared object.Spot) (err error) {
 	if err != nil {
 		return err
 	}
-	return m.changeDatabase(ls, fl, func(d *database) { d.held, d.ready = true, true })
+	return m.changeDatabase(ls, fl, func(d *database) { d.held, d.ready = true, exists })
 }
 
 // openAmong returns those of the files that are open or have unsent changes.
@@ -148,7 +174,7 @@ func (m *Manager) openAmong(files []object.InodeID) (open []*content.File) {
 	return open
 }
 
-// afterUnlock returns once the database locks are released, if the file has any and has lost its last POSIX lock.
+// afterUnlock returns once the database locks are released or kept, if the file has any and has lost its last POSIX lock.
 func (m *Manager) afterUnlock(ctx context.Context, fl *file) error {
 	fl.mu.Lock()
 	hasAny := fl.database.files != nil || fl.database.ready || fl.pending[databaseOps] != nil
@@ -160,15 +186,35 @@ func (m *Manager) afterUnlock(ctx context.Context, fl *file) error {
 	return awaitUnlock(ctx, m.releaseDatabaseAsync(fl))
 }
 
+// afterClose is afterUnlock, repeated for as long as the database locks are kept. It calls onKept before each pause.
+func (m *Manager) afterClose(fl *file, onKept func()) {
+	pauses := wait.Doubling(lockRetry, maxKeptRetry, 0)
+	for m.afterUnlock(m.Ops.Context, fl) == nil && fl.isDatabaseKept() {
+		onKept()
+		if wait.Sleep(m.Ops.Context, pauses.NextBackOff()) != nil {
+			return
+		}
+	}
+}
+
+// isDatabaseKept reports whether the database locks have outlasted the POSIX locks.
+func (fl *file) isDatabaseKept() bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return fl.database.held && fl.isDatabaseUnused()
+}
+
 func (m *Manager) releaseDatabaseAsync(fl *file) <-chan error {
 	return releaseAsync(fl, object.Lock{Owner: databaseOps}, func(*file, object.Lock) error {
-		m.releaseDatabase(fl)
+		m.releaseDatabase(fl, true)
 		return nil
 	})
 }
 
 // releaseDatabase flushes the database and its log, and then releases the database locks, unless they are in use again.
-func (m *Manager) releaseDatabase(fl *file) {
+// Changes that the cluster refuses would later overwrite the next mount's. If mayKeep is set and their file is open,
+// they stay, and so do the locks. Otherwise they are dropped.
+func (m *Manager) releaseDatabase(fl *file, mayKeep bool) {
 	ls := m.Session.Peek()
 	fl.mu.Lock()
 	was, cache := fl.database, fl.cache
@@ -182,7 +228,11 @@ func (m *Manager) releaseDatabase(fl *file) {
 		fl.returnCache(cache.scope.Owner)
 	}
 	for _, cf := range m.openAmong(fl.guardedFiles()) {
-		if err := m.deliverGuarded(cf); err != nil { // later, they would overwrite the next mount's changes
+		switch err := m.deliverGuarded(cf); {
+		case err == nil:
+		case mayKeep && cf.State().Handles > 0:
+			return
+		default:
 			m.Writer.DropChanges(cf, err, func(h *content.Handle) bool { return h.Writable })
 		}
 	}

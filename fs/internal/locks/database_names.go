@@ -8,10 +8,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// lmdbLockFile is the only name of a shared memory that is taken for one even without a database beside it.
+const lmdbLockFile = "lock.mdb"
+
 // guardedNames returns the name of the database, and that of its log if it has one, for the name of a file through
 // which a database's programs share memory. For any other name it returns nil.
 func guardedNames(name string) []string {
-	if name == "lock.mdb" { // LMDB
+	if name == lmdbLockFile {
 		return []string{"data.mdb"}
 	}
 	if database, ok := strings.CutSuffix(name, "-lock"); ok && isFileName(database) { // LMDB with MDB_NOSUBDIR

@@ -111,7 +111,7 @@ func (m *Manager) Inherit(handles map[uint64]*content.Handle) (repair func()) {
 			_, done := fl.enqueueLockOp(databaseOps) // it is the first
 			databases = append(databases, func() {
 				defer done()
-				m.releaseDatabase(fl)
+				m.releaseDatabase(fl, false) // no close may follow that would release them
 			})
 		}
 		for _, scope := range fl.doubts {

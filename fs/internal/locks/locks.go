@@ -121,17 +121,20 @@ func (m *Manager) Lock(by context.Context, ch *content.Handle, l object.Lock, wa
 	ctx, done := begin(caller)
 	defer done()
 	switch granted, err := m.lock(ctx, h, l, waiting != nil); {
-	case object.IsKind(err, object.KindNoLocks):
-		m.refusals.Do(func() {
-			m.Log.Warn("a program's lock was refused with ENOLCK", "path", m.PathOf(ch.File.ID), "error", err)
-		})
-		return err
 	case err != nil:
+		m.logRefusal(h.file, err)
 		return err
 	case !granted:
 		return syscall.EAGAIN
 	}
-	err := m.confirmGrant(by, ch)
+	var err error
+	if waiting != nil && !l.Exclusive && !had {
+		err = m.recheckDatabase(ctx, h.file, l)
+		m.logRefusal(h.file, err)
+	}
+	if err == nil {
+		err = m.confirmGrant(by, ch)
+	}
 	switch {
 	case err != nil && had: // it has merged with a lock that the program relies on
 		ch.MarkLost()
@@ -139,6 +142,15 @@ func (m *Manager) Lock(by context.Context, ch *content.Handle, l object.Lock, wa
 		releaseAsync(h.file, l, m.release)
 	}
 	return err
+}
+
+// logRefusal explains an ENOLCK, and ignores other outcomes.
+func (m *Manager) logRefusal(fl *file, err error) {
+	if object.IsKind(err, object.KindNoLocks) {
+		m.refusals.Do(func() {
+			m.Log.Warn("a program's lock was refused with ENOLCK", "path", m.PathOf(fl.ino), "error", err)
+		})
+	}
 }
 
 // confirmGrant makes a lock usable that has just been granted. The response may have taken long.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
@@ -247,28 +248,30 @@ func (m *Manager) awaitRelease(ctx context.Context, result <-chan error) error {
 // the locks as being released.
 func (m *Manager) Release(ch *content.Handle) {
 	h := m.handleOf(ch, false)
-	release := func() {
+	release := func(detach func()) {
 		if h == nil {
 			m.Writer.Release(ch, func() {})
 		} else {
-			m.releaseHandle(h)
+			m.releaseHandle(h, detach)
 		}
 		m.forgetIfClosed(ch.File)
 	}
 	if h == nil && !ch.File.State().Dirty { // it sends nothing
-		release()
+		release(nil)
 		return
 	}
 	result := make(chan error)
+	detach := sync.OnceFunc(func() { close(result) })
 	go func() {
-		defer close(result)
-		release()
+		defer detach()
+		release(detach)
 	}()
 	_ = m.awaitRelease(m.Ops.Context, result) // fails only when the client ends
 }
 
-// releaseHandle is Release for a handle that has asked for a lock.
-func (m *Manager) releaseHandle(h *handle) {
+// releaseHandle is Release for a handle that has asked for a lock. It calls detach if the handle has to stay
+// until another file is closed or stored.
+func (m *Manager) releaseHandle(h *handle, detach func()) {
 	ch := h.content
 	fl, owners := h.file, h.lockOwners()
 	waits, dones := make([]func(), len(owners)), make([]func(), len(owners))
@@ -297,6 +300,6 @@ func (m *Manager) releaseHandle(h *handle) {
 		if fl.mu.Unlock(); c != nil {
 			fl.returnCache(c.scope.Owner)
 		}
-		_ = m.afterUnlock(m.Ops.Context, fl) // a late release would end the locks of the file's next open
+		m.afterClose(fl, detach) // a late release would end the locks of the file's next open
 	})
 }

@@ -96,19 +96,81 @@ func TestDatabaseIsOnOneMountAtATime(t *testing.T) {
 func TestNewDatabaseRefusesTheMountThatWaitsForIt(t *testing.T) {
 	withRivals(t, func(t *testing.T, r *rivals) {
 		core, ctx := r.holder.core, t.Context()
-		memory := r.create("lock.mdb")
+		memory := r.create("env-lock")
 		must(t, core.Lock(ctx, memory, writeLock, nil))
-		theirs := r.openByOther("lock.mdb")
+		theirs := r.openByOther("env-lock")
 		if err := r.other.core.Lock(ctx, theirs, writeLock, nil); !errors.Is(err, syscall.EAGAIN) {
 			t.Fatalf("without a database, the lock returns %v", err)
 		}
 		waiting := background(func() error { return r.other.core.Lock(ctx, theirs, readLock, ctx) })
 		time.Sleep(time.Second)
-		r.create("data.mdb")
+		r.create("env")
 		r.expectNoDatabaseLock(theirs)
 		must(t, core.Lock(ctx, memory, readLock, nil))
 		if err := <-waiting; !object.IsKind(err, object.KindNoLocks) {
 			t.Fatalf("the wait ends with %v", err)
+		}
+	})
+}
+
+func TestLockFileOfLMDBIsOnOneMountBeforeItsDatabaseExists(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		core, ctx := r.holder.core, t.Context()
+		memory := r.create("lock.mdb")
+		must(t, core.Lock(ctx, memory, readLock, nil))
+		theirs := r.openByOther("lock.mdb")
+		r.expectRefused(theirs)
+		must(t, core.Unlock(ctx, memory, readLock))
+
+		must(t, core.Lock(ctx, memory, writeLock, nil))
+		r.create("data.mdb")
+		must(t, errors.Join(core.Lock(ctx, memory, readLock, nil), core.SyncAll(ctx)))
+		r.expectRefused(theirs, r.openByOther("data.mdb"))
+		must(t, core.Unlock(ctx, memory, readLock))
+		must(t, r.other.core.Lock(ctx, theirs, writeLock, nil))
+	})
+}
+
+// The creator dies before its downgrade.
+func TestMountThatHasWaitedTakesTheNewDatabase(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		core, ctx := r.holder.core, t.Context()
+		memory := r.create("env-lock")
+		must(t, core.Lock(ctx, memory, writeLock, nil))
+		theirs := r.openByOther("env-lock")
+		waiting := background(func() error { return r.other.core.Lock(ctx, theirs, readLock, ctx) })
+		time.Sleep(time.Second)
+		database := r.create("env")
+		must(t, errors.Join(core.SyncAll(ctx), core.Close(ctx, r.holder, memory, posixOwner), <-waiting))
+		if err := core.Lock(ctx, database, readLock, nil); !object.IsKind(err, object.KindNoLocks) {
+			t.Errorf("beside the mount that has waited, a lock returns %v", err)
+		}
+	})
+}
+
+func TestRefusedChangesKeepTheirDatabaseWhileItIsOpen(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		core, ctx := r.holder.core, t.Context()
+		for name, want := range map[string]string{"stored": "new", "closed": "old"} {
+			database, memory := r.create(name), r.create(name+"-shm")
+			must(t, errors.Join(r.write(database, 0, "old"), core.SyncAll(ctx)))
+			theirDatabase, theirMemory := r.openByOther(name), r.openByOther(name+"-shm")
+			must(t, errors.Join(core.Lock(ctx, memory, readLock, nil), r.write(database, 0, "new")))
+			r.holder.garbling.Store(true)
+			must(t, core.Unlock(ctx, memory, readLock))
+			r.expectRefused(theirMemory, theirDatabase)
+			core.Release(memory)
+			time.Sleep(time.Minute)
+			r.expectRefused(theirMemory, theirDatabase)
+			if name == "closed" {
+				core.Release(database)
+				if core.SyncAll(ctx) == nil {
+					t.Error("the loss is not reported")
+				}
+			}
+			r.holder.garbling.Store(false)
+			simcluster.Eventually(t, "the other mount's lock", func() error { return r.other.core.Lock(ctx, theirMemory, writeLock, nil) })
+			r.expectContent(map[string]string{name: want})
 		}
 	})
 }

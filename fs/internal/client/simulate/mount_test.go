@@ -41,6 +41,7 @@ type mount struct {
 	unheard  atomic.Bool  // the renewals of its session fail
 	refusing atomic.Bool  // its requests for a file's content fail
 	spoiling atomic.Bool  // logs are malformed, so that the cluster refuses them
+	garbling atomic.Bool  // the same for changes of a file's content
 	// forgotten gives it a session and a holder that the cluster does not know, as after a day without contact.
 	forgotten atomic.Bool
 
@@ -99,6 +100,9 @@ func (s *scenario) prepareMount(name string, writeback bool, user api.Credential
 		}
 		if m.spoiling.Load() && path.Base(r.URL.Path) == "log" {
 			r.URL.RawQuery = "json=spoiled"
+		}
+		if m.garbling.Load() && r.Method != http.MethodGet && path.Base(r.URL.Path) == "content" {
+			r.URL.RawQuery = "offset=garbled"
 		}
 		if m.refusing.Load() && path.Base(r.URL.Path) == "content" {
 			return object.Errorf(object.KindUnavailable, "the request is lost")
