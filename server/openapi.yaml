@@ -1282,7 +1282,9 @@ paths:
       summary: Take an advisory lock for the token's session, without waiting
       description: |
         The lock replaces the owner's existing locks in the range. The session must be registered (/fs/sessions/{session}). A request
-        repeated with the same token gets the same response.
+        repeated with the same token gets the same response. A lock of the class `database` covers the whole file. While a session has one,
+        other sessions' `posix` and `database` requests are refused (NoLocks), also those that would wait. An exclusive one is itself refused
+        while another session has a `posix` lock. During an upgrade from 0.5.0 the class is refused (Invalid).
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LockRequest"}}}}
       responses: {"200": {$ref: "#/components/responses/LockAnswer"}, default: {$ref: "#/components/responses/Problem"}}
     get:
@@ -1343,8 +1345,9 @@ paths:
       x-mount-only: true
       summary: Register a session, so that it can take locks
       description: |
-        The session must be renewed (PUT) within the lease in the response, counted from before the request. Otherwise it expires: mutations
-        with its tokens are refused (SessionEnded), and then its locks are released.
+        The session must be renewed (PUT) within the lease in the response, counted from before the request. Otherwise it lapses. A lapsed
+        session ends when another one asks for a conflicting lock, after a day, or if too many have lapsed; during an upgrade from 0.5.0, at
+        once. Mutations with its tokens are then refused (SessionEnded), and its locks are released.
       responses: {"200": {$ref: "#/components/responses/Lease"}, default: {$ref: "#/components/responses/Problem"}}
     put:
       tags: [files]
@@ -1352,7 +1355,8 @@ paths:
       x-mount-only: true
       summary: Renew a session's lease
       description: >-
-        The lease counts from before the request was sent. A session that has expired cannot be renewed (SessionEnded).
+        The lease counts from before the request was sent. A session that has lapsed can be renewed, but not one that has ended
+        (SessionEnded).
       responses: {"200": {$ref: "#/components/responses/Lease"}, default: {$ref: "#/components/responses/Problem"}}
     delete:
       tags: [files]
@@ -1394,8 +1398,9 @@ paths:
       x-mount-only: true
       summary: Keep unlinked files alive while a session has them open; without inodes, renew the session
       description: >-
-        The references last 30 seconds and live in the memory of this node. Renew them in time, and send them again after moving to another
-        node.
+        The references live in the memory of this node. Renew them within 30 seconds, and send them again after moving to another node. One
+        that is not renewed is stored in the cluster, and lasts until it is released, its session is evicted, or a day has passed. During an
+        upgrade from 0.5.0 it ends instead.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/HoldRequest"}}}}
       responses: {"204": {description: Held}, default: {$ref: "#/components/responses/Problem"}}
   /fs/release:
