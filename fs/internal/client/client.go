@@ -192,7 +192,7 @@ func New(t Target, o Options) *Client {
 	c.references = session.NewReferences(referenceBackend{releaser{b}, c.Pipeline, t.User, c.openFile}, o.Log)
 	buffers := (o.MemoryBytes - c.Arena.LimitHeadroom(o.MemoryBytes/8)) / 2 // for writes, and again for reads
 	c.Files = content.NewTable(c.Inodes, c.references, c.Arena, c.Calls, &c.Pipeline.Losses, buffers)
-	c.Files.Reverted.OnAdd = c.reportReverted
+	c.Files.Reverted.OnAdd, c.Files.IsSharedMemory = c.reportReverted, locks.IsSharedMemory
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, PathOf: c.lastPath, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
 		TokenLife: c.opts.TokenLife, SaveLocked: c.saveLocked, LocksRange: func(fl *content.File) bool { return c.locks.LocksRange(fl) }})

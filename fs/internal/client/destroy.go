@@ -24,6 +24,7 @@ func (c *Client) admitRemoval(ctx context.Context, at object.Spot) (object.Inode
 	case err != nil:
 		return object.Inode{}, queue.NotSent(err)
 	}
+	c.Pipeline.Losses.NoteNames(n.ID, at)
 	return *n, c.Writer.AwaitStored(ctx, queue.Destroyer{User: op.UserOf(ctx), File: n.ID})
 }
 
@@ -35,8 +36,10 @@ func (c *Client) admitTruncation(ctx context.Context, ino object.InodeID, size i
 			return err
 		}
 	}
-	if size > 0 {
+	if losses := &c.Pipeline.Losses; size > 0 {
 		d.File = 0
+	} else if losses.AnyUnreported() {
+		losses.NoteNames(ino, c.opts.Frontend.NamesOf(ino)...)
 	}
 	return c.Pipeline.CheckSuccess(d)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -62,7 +61,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 	defer done()
 	n, truncates := o.Inode, o.Flags&syscall.O_TRUNC != 0
 	if truncates && n.Size > 0 {
-		if err := c.Pipeline.CheckSuccess(queue.Destroyer{User: op.UserOf(ctx), File: n.ID}); err != nil {
+		if err := c.admitTruncation(ctx, n.ID, 0, true); err != nil {
 			return nil, err
 		}
 	}

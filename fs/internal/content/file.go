@@ -27,6 +27,8 @@ import (
 // Table has the files that are open or have unsent changes. It is safe for concurrent use.
 type Table struct {
 	Reverted RevertedFiles
+	// IsSharedMemory reports whether a name may be that of a database's shared memory. Set it before any file is opened.
+	IsSharedMemory func(name string) bool
 	// OnDrop, if not nil, learns under a file's lock that it loses content, and whether that needs a report. It
 	// serves tests.
 	OnDrop func(file object.InodeID, at object.Spot, cause error, unreported bool)
@@ -206,7 +208,7 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 	}
 	t.references.Remove(fl.ID)
 	switch {
-	case fl.reported == byFsync:
+	case fl.reported == byFsync, fl.isScratch():
 	case fl.isDirty():
 		t.dropped.add(flushErr, fl.reported)
 	case fl.losses > max(fl.lossesSeen, fl.lossesSynced):

@@ -114,10 +114,13 @@ func (fl *File) AcceptMapped() {
 
 // dropPage follows the refusal of a page of a shared mapping.
 func (w *Writer) dropPage(fl *File, why error) {
-	w.Files.Reverted.Add(fl.ID, why)
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	if fl.noteDropped(why) {
+	fl.mapped = true
+	if fl.isScratch() {
+		return
+	}
+	if w.Files.Reverted.Add(fl.ID, why); fl.noteDropped(why) {
 		w.Files.NoteLoss(why)
 	}
 }

@@ -90,6 +90,9 @@ func (r *RevertedFiles) noteSize() {
 // only attributes, or if the last close has returned their refusal: that program knows that its
 // write has failed as a whole. The caller holds fl.mu.
 func (fl *File) beforeDrop(cause error) {
+	if fl.isScratch() {
+		return
+	}
 	changesContent := fl.draft != nil || fl.dirty.ChangesContent() || fl.flushing != nil && fl.flushing.ChangesContent()
 	refusedAtClose := fl.closeRefused && fl.unclosed == 0 && fl.reported != byNoCall
 	if changesContent {
@@ -99,6 +102,10 @@ func (fl *File) beforeDrop(cause error) {
 		fl.table.Reverted.Add(fl.ID, cause)
 	}
 }
+
+// isScratch reports whether the file is a database's shared memory. That has no data to lose: the first program
+// to open the database builds it again, and those that have lost their locks fail. The caller holds fl.mu.
+func (fl *File) isScratch() bool { return fl.mapped && fl.table.IsSharedMemory(fl.openedAt.Name) }
 
 // truncate sets the file's size in its dirty layer l. The caller holds fl.mu.
 func (fl *File) truncate(l *dirty.Layer, size, now int64) {

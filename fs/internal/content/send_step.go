@@ -117,9 +117,10 @@ func (s *sender) awaitEarlier() (err error) {
 	ctx, done := s.w.Ops.Background()
 	defer done()
 	s.fl.mu.Lock()
-	users, replacing := slices.Clone(s.fl.users), s.fl.replacing
+	// No call returns the refusal of a mapped page, so that would only be another loss.
+	users, exempt := slices.Clone(s.fl.users), s.fl.replacing || s.fl.mapped
 	s.fl.mu.Unlock()
-	if replacing || !s.destroys() {
+	if exempt || !s.destroys() {
 		users = nil
 	}
 	for _, user := range users {

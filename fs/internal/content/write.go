@@ -72,7 +72,7 @@ func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written
 	var cover space.Cover
 	var unbuffered bool
 	defer func() { // once the file's lock and the reservation are released
-		if err == nil && (cover == space.Crowded || cover == space.Gone || unbuffered) && !in.Mapped {
+		if err == nil && (cover.NeedsVerdict() || unbuffered) && !in.Mapped {
 			err = w.writeThrough(caller, fl)
 			w.withdraw(fl, out, err)
 		}

@@ -172,7 +172,7 @@ func (l *Losses) Inherit() {
 		l.record, l.overflow = record, v.Overflow
 	}
 	for record, v := range journal.Inherited[journal.LostCall](l.Journal) {
-		l.calls = append(l.calls, lostCall{v, record})
+		l.calls = append(l.calls, lostCall{LostCall: v, record: record})
 		l.count.Store(max(l.Count(), v.Number))
 	}
 	slices.SortFunc(l.calls, func(a, b lostCall) int { return cmp.Compare(a.Number, b.Number) })

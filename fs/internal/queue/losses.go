@@ -21,6 +21,7 @@ const maxLostCalls = 4096
 type lostCall struct {
 	journal.LostCall
 	record journal.Record
+	heir   object.InodeID // another client's file that has taken the name of a dropped one, or 0
 }
 
 // Losses decides which fsync reports a lost call: that of its file, or of whatever has the name
@@ -170,6 +171,18 @@ func (l *Losses) ReportAll(user op.User, count uint64, failing func()) {
 	l.markReported(reports)
 }
 
+// NoteNames precedes the end of a file with some names. If it has replaced one that has lost its unflushed
+// changes, programs know it as that file.
+func (l *Losses) NoteNames(file object.InodeID, names ...object.Spot) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.calls {
+		if call := &l.calls[i]; call.Dropped && slices.Contains(names, call.At) {
+			call.heir = file
+		}
+	}
+}
+
 // HasContentOf reports whether a file has lost content, and no program has learned that.
 func (l *Losses) HasContentOf(file object.InodeID) bool {
 	if !l.unreported.Load() {
@@ -194,7 +207,7 @@ func (l *Losses) ReportReplaced(file object.InodeID) {
 // markReplaced records the report of the content that some files have lost. The caller holds l.mu.
 func (l *Losses) markReplaced(is func(file object.InodeID) bool) {
 	l.markReported(func(call *lostCall) bool {
-		replaced := is(call.Inode) && call.isContentOf(call.Inode)
+		replaced := (is(call.Inode) || call.heir != 0 && is(call.heir)) && call.isContentOf(call.Inode)
 		if replaced && l.OnReplaced != nil {
 			l.OnReplaced(call.Inode)
 		}
@@ -218,7 +231,7 @@ func (l *Losses) ReportRecreated(at object.Spot) {
 
 // isContentOf reports whether the call is an unreported loss of a file's content.
 func (call *lostCall) isContentOf(file object.InodeID) bool {
-	return call.Content && call.Inode == file && !call.Reported
+	return call.Content && (call.Inode == file || call.heir == file && file != 0) && !call.Reported
 }
 
 // AnyUnreported reports whether Allows can be false.

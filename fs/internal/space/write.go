@@ -95,7 +95,12 @@ const (
 	Crowded
 	// Gone is like Crowded, but because the client may no longer ask, as in a deleted bucket.
 	Gone
+	// Tight is like Crowded, but because the disks are full. An overwrite needs new space too, unless it is small.
+	Tight
 )
+
+// NeedsVerdict reports whether the write must be sent before it returns.
+func (c Cover) NeedsVerdict() bool { return c >= Crowded }
 
 // ReserveWrite refuses a write that does not fit the cluster. The caller must call taken, even after
 // an error, once the bytes are buffered or never will be.
@@ -103,7 +108,7 @@ const (
 // After a refusal, unsent data may need less space than its size, because it overwrites. So the
 // writer sends it, and then one at a time reserves only the bytes that it adds. That is the last
 // resort, since it shows half-written files to other clients, and a crash would leave them.
-func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, taken func(), err error) {
+func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (c Cover, taken func(), err error) {
 	r, took, last := sr.open(w.In, w.Granted), w.Length, false
 	taken = sync.OnceFunc(func() {
 		if sr.close(r, Amount{Bytes: took}); last {
@@ -145,6 +150,14 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	if st.versioned { // the old bytes stay in a version
 		w.Growth = w.Length
 	}
+	defer func() {
+		if err == nil && c == Partial && !w.Granted {
+			c = Tight
+			if flushErr := w.File.Flush(caller); cluster.IsNoSpace(flushErr) { // so that a refusal costs no earlier write
+				err = flushErr
+			}
+		}
+	}()
 	if w.Growth <= 0 {
 		return Partial, taken, nil
 	}

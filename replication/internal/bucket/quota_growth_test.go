@@ -167,7 +167,7 @@ func newOutage(t *testing.T, q replication.Quota) (o outage) {
 			o.spare = n
 		}
 	}
-	LimitBox(t, nodes, q)
+	LimitBox(t, []*Node{o.n, o.victim, o.spare}, q) // the first reads the usage
 	return o
 }
 

@@ -117,38 +117,67 @@ func (l *laptop) syncRoot() error {
 
 func TestLossOfAReplacedFileIsReportedByItsName(t *testing.T) {
 	onLaptop(t, func(t *testing.T, l *laptop) {
-		l.store("source")
-		h := l.opened("doc")
-		must(t, errors.Join(l.put(h, -1, "own"), l.admin.Hold(t.Context(), []object.InodeID{h.File.ID})))
-		must(t, errorOf(l.admin.Put(t.Context(), bucket, "doc", strings.NewReader("other"), api.PutOptions{})))
-		l.slept.Add(int64(time.Minute))
-		closed := l.close(h)
-		if l.core.Release(h); closed == nil || l.core.Unlink(l.ctx, l.at("source")) == nil {
-			t.Fatalf("the close returns %v, or the source is removed", closed)
+		for name, report := range reports(t) {
+			l.store(name + " source")
+			h := l.opened(name)
+			must(t, errors.Join(l.put(h, -1, "own"), l.admin.Hold(t.Context(), []object.InodeID{h.File.ID})))
+			must(t, errorOf(l.admin.Put(t.Context(), bucket, name, strings.NewReader("other"), api.PutOptions{})))
+			l.slept.Add(int64(time.Minute))
+			closed := l.close(h)
+			if l.core.Release(h); closed == nil || l.core.Unlink(l.ctx, l.at(name+" source")) == nil {
+				t.Fatalf("%s: the close returns %v, or the source is removed", name, closed)
+			}
+			if err := errors.Join(report(l, name), l.core.Unlink(l.ctx, l.at(name+" source"))); err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
 		}
-		h = l.reopen(l.ctx, "doc", syscall.O_RDONLY)
+	})
+}
+
+func TestMappedPagesAreStoredBehindALoss(t *testing.T) {
+	onLaptop(t, func(t *testing.T, l *laptop) {
+		h := l.opened("mapped")
+		l.lose("lost")
+		must(t, errorOf(l.core.Write(l.ctx, h, content.Write{Data: []byte("new"), Mapped: true})))
+		if l.core.Release(h); l.core.SyncAll(l.ctx) == nil || l.stored("mapped") != "new3456789" {
+			t.Errorf("the file has %q, or the other's loss is not reported", l.stored("mapped"))
+		}
+	})
+}
+
+func TestDroppedSharedMemoryIsNoLoss(t *testing.T) {
+	onLaptop(t, func(t *testing.T, l *laptop) {
+		l.store("source")
+		h := l.opened("db-shm")
+		must(t, errors.Join(errorOf(l.core.Write(l.ctx, h, content.Write{Data: []byte("own"), Mapped: true})), l.otherPuts(h.File.ID, 0, "other")))
+		l.slept.Add(int64(time.Minute))
+		l.core.Release(h)
+		if got, _ := l.read(l.at("db-shm")); got != "other56789" {
+			t.Errorf("the file reads as %q: %v", got, l.failure)
+		}
+		must(t, errors.Join(l.core.Unlink(l.ctx, l.at("source")), l.core.SyncAll(l.ctx)))
+	})
+}
+
+// reports are the ways to report the loss of one file.
+func reports(t *testing.T) map[string]func(l *laptop, name string) error {
+	ways := destructions()
+	delete(ways, "overwrite")
+	delete(ways, "punch")
+	ways["fsync"] = func(l *laptop, name string) error {
+		h := l.reopen(l.ctx, name, syscall.O_RDONLY)
 		defer l.core.Release(h)
 		if l.core.Sync(l.ctx, l.program, h) == nil {
 			t.Error("fsync hides the loss")
 		}
-		must(t, l.core.Unlink(l.ctx, l.at("source")))
-	})
+		return nil
+	}
+	return ways
 }
 
 func TestEndOfTheLostFileCountsAsTheReport(t *testing.T) {
 	onLaptop(t, func(t *testing.T, l *laptop) {
-		reports := destructions()
-		delete(reports, "overwrite")
-		delete(reports, "punch")
-		reports["fsync"] = func(l *laptop, name string) error {
-			h := l.reopen(l.ctx, name, syscall.O_RDONLY)
-			defer l.core.Release(h)
-			if l.core.Sync(l.ctx, l.program, h) == nil {
-				t.Error("fsync hides the loss")
-			}
-			return nil
-		}
-		for name, report := range reports {
+		for name, report := range reports(t) {
 			source := name + " source"
 			l.store(source)
 			l.lose(name + " 1")

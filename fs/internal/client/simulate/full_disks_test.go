@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
@@ -87,6 +88,25 @@ func TestTenantGetsAFullDiskFromWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Chunks are immutable, so an overwrite needs space too.
+func TestOverwriteGetsAFullDiskFromWrite(t *testing.T) {
+	inBothModes(t, func(t *testing.T, s *scenario, writeback bool) {
+		ctx, data, at := t.Context(), make([]byte, 2<<20), object.Spot{Dir: s.root, Name: "file"}
+		rand.NewChaCha8([32]byte{}).Read(data)
+		p := s.newProgram(s.mount("tenant", writeback, s.users[1]))
+		defer p.unmount()
+		p.create(at, func(d descriptor) { d.write(string(data), true) })
+		s.leaveSpace(-replication.DefaultMetadataReserve - 4<<20) // also the margins, in which a write would still succeed
+		p.open(at, syscall.O_WRONLY, func(d descriptor) {
+			if _, err := p.core.Write(ctx, d.handle, content.Write{Data: data[1<<20:]}); !cluster.IsNoSpace(err) {
+				t.Errorf("the write returns %v", err)
+			}
+			must(t, p.core.Close(ctx, p, d.handle, owner))
+		})
+		must(t, errors.Join(p.failure, p.core.Unlink(ctx, at), p.core.SyncAll(ctx)))
+	})
 }
 
 func TestTenantReservesAtMostHalfOfTheDisks(t *testing.T) {

@@ -23,7 +23,7 @@ func (h *History) demandOverdue(client *Client, steps []*step) {
 		}
 		for _, later := range steps {
 			isSync := later.Op == SyncAll || later.Op == Sync && later.Inode == s.Inode
-			destroys := later.Op == Replace && later.Destroys && later.Inode != s.Inode && !h.hasReplaced(client, later.Inode) && !s.Split
+			destroys := later.Op == Replace && later.Destroys && later.Inode != s.Inode && !h.hasReplaced(client, s.Start, later.End) && !s.Split
 			if later.Result == Succeeded && s.End < later.Start && (isSync || destroys) {
 				s.deadline = min(s.deadline, later.End)
 			}
@@ -31,8 +31,9 @@ func (h *History) demandOverdue(client *Client, steps []*step) {
 	}
 }
 
-func (h *History) hasReplaced(client *Client, inode Number) bool {
-	return slices.ContainsFunc(h.replaced, func(r replacement) bool { return r.client == client && r.inode == inode })
+// hasReplaced reports whether a mount has ended a lost file within a period.
+func (h *History) hasReplaced(client *Client, from, to int64) bool {
+	return slices.ContainsFunc(h.replaced, func(r replacement) bool { return r.client == client && from < r.time && r.time < to })
 }
 
 // refusalOfDrop returns the refusal that a Loss without a Number stands for.
@@ -67,13 +68,15 @@ func (h *History) replacementsOf(r *refusal) (reports []*step) {
 func (h *History) mayEndLostFile(s *step, refusals []*refusal) bool {
 	switch {
 	case s.Op == Replace, s.Op == Truncate && s.Offset == 0:
-		return slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Content && r.Inode == s.Inode && r.time < s.End })
+		return slices.ContainsFunc(refusals, func(r *refusal) bool {
+			return r.Content && (r.Inode == s.Inode || r.Number == 0 && r.At.Name != "") && r.time < s.End // or the file that has its name
+		})
 	case s.Op != Unlink && s.Op != Rename:
 		return false
 	case s.Result.IsUnknown():
 		return slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Content && r.time < s.End })
 	}
-	return slices.ContainsFunc(h.replaced, func(r replacement) bool { return r.client == s.Client && s.Start < r.time && r.time < s.End })
+	return h.hasReplaced(s.Client, s.Start, s.End)
 }
 
 // isConditional reports whether a call must not take effect after a conflicting change that began later than
