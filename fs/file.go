@@ -59,7 +59,8 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	}
 	w.Uncache = w.Appended && !h.direct
 	change := content.Write{Off: int64(in.Offset), Data: data, Append: w.Appended, Mapped: mapped, Admit: w.Admit}
-	if !mapped { // a page has no caller
+	change.Sync = h.commits || h.direct && in.Flags&syscall.O_DSYNC != 0 // O_SYNC includes this bit
+	if !mapped {                                                         // a page has no caller
 		change.KillSuid, change.User = r.killsSuid(in.WriteFlags&fuse.WRITE_KILL_SUIDGID), op.UserWithID(in.Uid)
 	}
 	written, err := f.client.Write(r, h.Handle, change)
@@ -81,7 +82,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	switch {
 	case written.AfterClose:
 		err = f.client.Writer.FlushMapped(h.File, f.opts.exitTimeout)
-	case h.commits, h.direct && in.Flags&syscall.O_DSYNC != 0: // O_SYNC includes this bit
+	case change.Sync:
 		if err = f.client.Writer.SyncWrite(r, r, h.Handle, written); err != nil {
 			f.kernel.AfterFailedWrite(&w)
 		}

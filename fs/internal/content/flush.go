@@ -129,9 +129,10 @@ func (w *Writer) flush(ctx context.Context, fl *File) error {
 		// Otherwise they were dropped, and a second flush would report success.
 		if ours && object.IsKind(job.err, object.KindQuota) && !renewed && fl.dirtyBytes() > 0 {
 			renewed = true
-			if _, growth := w.reserveAgain(ctx, fl); growth {
-				continue
+			if err := w.renewGrant(ctx, fl, job.err); err != nil {
+				return err
 			}
+			continue
 		}
 		if ours && job.readmitted && !readmitted && fl.State().Dirty {
 			readmitted = true
@@ -277,7 +278,7 @@ func (s *sender) flush() {
 		simhook.Reach(simhook.LateWriteRefused)
 		w.DropChanges(fl, job.err, func(*Handle) bool { return false })
 	}
-	job.readmitted = w.readmit(fl, job.err)
+	w.readmit(fl, job)
 	w.finish(fl, s, job)
 }
 

@@ -261,11 +261,7 @@ func (w *Writer) Complete(caller context.Context, fl *File) error {
 	}
 	ctx, done := w.Ops.BeginNow(caller)
 	defer done()
-	fetch := w.Pipeline.GetAttr
-	if fl.State().Writers > 0 {
-		fetch = w.Pipeline.GetRoom
-	}
-	n, err := fetch(ctx, fl.ID)
+	n, err := w.fetchOpened(ctx, fl)
 	if err != nil {
 		return err
 	}
@@ -275,6 +271,17 @@ func (w *Writer) Complete(caller context.Context, fl *File) error {
 	fl.noteSpaceLocked(n)
 	fl.inherited.Store(false)
 	return nil
+}
+
+// fetchOpened returns an open file's inode, with its space if it has a writer. The cluster withholds that from
+// a file that can no longer be opened for writing, such as a locked one, whose handles must go on working.
+func (w *Writer) fetchOpened(ctx context.Context, fl *File) (*object.Inode, error) {
+	if fl.State().Writers > 0 {
+		if n, err := w.Pipeline.GetRoom(ctx, fl.ID); err == nil || cluster.LacksVerdict(err) {
+			return n, err
+		}
+	}
+	return w.Pipeline.GetAttr(ctx, fl.ID)
 }
 
 // complete is Complete before the requests of a layer, which depend on the file's size.

@@ -2,6 +2,7 @@ package content
 
 import (
 	"context"
+	"errors"
 	"syscall"
 	"time"
 
@@ -46,9 +47,14 @@ func (w *Writer) reserveWrite(caller context.Context, fl *File, off, length int6
 }
 
 // writeThrough sends a write that no reservation covers, so that it still reports a lack of space.
-// After other errors the data stays buffered, as usual.
+// It reports a lock too, if it is the file's only change. After other errors the data stays buffered,
+// as usual.
 func (w *Writer) writeThrough(caller context.Context, fl *File) error {
-	if err := w.Await(caller, fl); cluster.IsNoSpace(err) {
+	err := w.Await(caller, fl)
+	if undecided, ok := errors.AsType[undecidedError](err); ok {
+		err = undecided.refusal
+	}
+	if cluster.IsNoSpace(err) || object.IsKind(err, object.KindPermission) && fl.hasAcceptedNothing() {
 		return err
 	}
 	return nil
@@ -129,16 +135,20 @@ func (w *Writer) checkAllocation(by context.Context, fl *File, length int64) err
 }
 
 // reserveAgain renews the reservation after a quota refused a file's data, which the reservation
-// may not have covered.
-func (w *Writer) reserveAgain(ctx context.Context, fl *File) (all, growth bool) {
+// may not have covered. It fails unless that covers at least what enlarges files.
+func (w *Writer) reserveAgain(ctx context.Context, fl *File) (all bool, _ error) {
 	in, granted, _ := fl.reservation()
 	if in == 0 {
-		return false, false
+		return false, syscall.EDQUOT
 	}
-	if all, growth = w.Space.ReserveAgain(ctx, in, granted); all {
+	all, growth, err := w.Space.ReserveAgain(ctx, in, granted)
+	if all {
 		fl.setUncovered(false)
 	}
-	return all, growth
+	if !growth && err == nil {
+		err = syscall.EDQUOT
+	}
+	return all, err
 }
 
 func (fl *File) setUncovered(uncovered bool) {

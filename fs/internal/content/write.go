@@ -26,6 +26,8 @@ type Write struct {
 	Data []byte
 	// Append puts it at the end of the file. Mapped says that it is a page of a shared mapping.
 	Append, Mapped bool
+	// Sync says that SyncWrite follows, so that the program gets the cluster's verdict.
+	Sync bool
 	// Call is the call that an append decides, or 0.
 	Call calls.ID
 	// KillSuid is the writer if that may not keep the file's setuid and setgid bits, or nil.
@@ -69,12 +71,13 @@ func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written
 	if in.Off < 0 || in.Off > object.MaxFileSize-length {
 		return out, syscall.EFBIG
 	}
-	var cover space.Cover
-	var unbuffered bool
+	var through bool
 	defer func() { // once the file's lock and the reservation are released
-		if err == nil && (cover.NeedsVerdict() || unbuffered) && !in.Mapped {
+		if err == nil && through {
 			err = w.writeThrough(caller, fl)
-			w.withdraw(fl, out, err)
+			if err != nil || !in.Sync {
+				w.conclude(fl, out, err)
+			}
 		}
 	}()
 	w.awaitRelief(caller)
@@ -96,7 +99,7 @@ func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written
 		return out, err
 	}
 	defer fl.mu.Unlock()
-	unbuffered = fl.unbuffered
+	through = (cover.NeedsVerdict() || fl.unbuffered) && !in.Mapped
 	size := fl.view().Size
 	if out.Off = in.Off; in.Append {
 		out.Off = size
@@ -135,6 +138,9 @@ func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written
 	if clean && !in.Mapped {
 		out.sole = fl.changes
 	}
+	if in.Sync || through {
+		fl.dirty.Awaited = out.sole
+	}
 	if in.Append {
 		out.call = in.Call
 		w.Files.calls.Done(&fl.store.Tx, in.Call, uint64(out.Off))
@@ -155,16 +161,33 @@ func (w *Writer) Appended(fl *File, in Write, off int64) Written {
 // SyncWrite is Sync for a write that returns its result.
 func (w *Writer) SyncWrite(caller context.Context, who op.Caller, h *Handle, write Written) error {
 	err := w.Sync(caller, who, h)
-	w.withdraw(h.File, write, err)
+	w.conclude(h.File, write, err)
 	return err
+}
+
+// conclude follows a write that has waited for the cluster, and is about to return err.
+func (w *Writer) conclude(fl *File, write Written, err error) {
+	if write.sole == 0 {
+		return
+	}
+	if err == nil || cluster.LacksVerdict(err) { // what is unsent counts as accepted
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		if l := fl.oldestLayer(); l.Awaited == write.sole {
+			l.Awaited = 0
+		}
+		return
+	}
+	if w.withdraw(fl, write); object.IsKind(err, object.KindQuota) { // readmit has left that out
+		ctx, done := w.Ops.Background()
+		defer done()
+		_ = w.learnOfQuota(ctx, fl) // the next refusal asks again
+	}
 }
 
 // withdraw discards a write that is about to return the cluster's refusal, if it is the file's only
 // unsent change. It would otherwise show in reads, fail every flush, and be stored much later.
-func (w *Writer) withdraw(fl *File, write Written, err error) {
-	if err == nil || cluster.LacksVerdict(err) || write.sole == 0 {
-		return
-	}
+func (w *Writer) withdraw(fl *File, write Written) {
 	fl.mu.Lock()
 	if fl.changes != write.sole || fl.flushing != nil || fl.draft != nil {
 		fl.mu.Unlock()

@@ -36,6 +36,10 @@ type Layer struct {
 	mtime   int64 // ns; the last write or truncation, or 0
 	Ctime   int64 // ns; the last change of any kind; reported but never sent
 	stored
+
+	// Awaited is the number of its first change, while that is a write which waits for the cluster's verdict. The
+	// file's lock guards it, also during a flush. It is not in the journal.
+	Awaited uint64
 }
 
 func (l *Layer) Empty() bool { return !l.ChangesContent() && l.mtime == 0 && l.Attr.IsZero() }

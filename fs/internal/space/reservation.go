@@ -256,16 +256,16 @@ func (sr *Reserver) send(ctx context.Context, dir object.InodeID, least, most Am
 // reserveUnsent sets a reservation to the unsent data. If that is refused it requests only the
 // growth, as write(2) did: after a change of node there may be no earlier reservation to fall back
 // on. That request also gets what was accepted before the bucket had a quota.
-func (sr *Reserver) reserveUnsent(ctx context.Context, r *reservation, spare bool) (all, growth bool) {
+func (sr *Reserver) reserveUnsent(ctx context.Context, r *reservation, spare bool) (all, growth bool, _ error) {
 	got, all, err := sr.reserve(ctx, r, spaceRequest{spare: spare})
 	if all || err != nil {
-		return all, all
+		return all, all, err
 	}
 	if got.Anywhere && spare { // the grant stays as it was, and data in flight may have counted twice
-		return false, false
+		return false, false, nil
 	}
-	_, growth, _ = sr.reserve(ctx, r, spaceRequest{growth: true, accepted: got.Quota})
-	return false, growth
+	_, growth, err = sr.reserve(ctx, r, spaceRequest{growth: true, accepted: got.Quota})
+	return false, growth, err
 }
 
 // Run renews reservations, which also moves those of disk space to a new node, and returns the
@@ -299,7 +299,7 @@ func (sr *Reserver) Run() {
 			r.renewing = true
 			busy := time.Since(r.takenAt) < idle
 			renewals.Go(func() {
-				sr.reserveUnsent(sr.Ops.Context, r, busy) // failures are retried in the next round
+				_, _, _ = sr.reserveUnsent(sr.Ops.Context, r, busy) // failures are retried in the next round
 				sr.mu.Lock()
 				defer sr.mu.Unlock()
 				r.renewing = false

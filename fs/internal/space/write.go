@@ -251,8 +251,8 @@ func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, a spaceRequ
 }
 
 // ReserveAgain sets a reservation to the unsent data, after a quota refused some of that. It reports
-// whether all of the data is covered, or at least what enlarges files.
-func (sr *Reserver) ReserveAgain(ctx context.Context, in object.InodeID, granted bool) (all, growth bool) {
+// whether all of the data is covered, or at least what enlarges files. A refusal is no error.
+func (sr *Reserver) ReserveAgain(ctx context.Context, in object.InodeID, granted bool) (all, growth bool, _ error) {
 	r := sr.open(in, granted)
 	defer sr.close(r, Amount{})
 	return sr.reserveUnsent(ctx, r, false)

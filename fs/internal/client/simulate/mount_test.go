@@ -42,6 +42,8 @@ type mount struct {
 	refusing atomic.Bool  // its requests for a file's content fail
 	spoiling atomic.Bool  // logs are malformed, so that the cluster refuses them
 	garbling atomic.Bool  // the same for changes of a file's content
+	// losing, if set, selects further requests that fail.
+	losing atomic.Pointer[func(*http.Request) bool]
 	// forgotten gives it a session and a holder that the cluster does not know, as after a day without contact.
 	forgotten atomic.Bool
 
@@ -104,7 +106,7 @@ func (s *scenario) prepareMount(name string, writeback bool, user api.Credential
 		if m.garbling.Load() && r.Method != http.MethodGet && path.Base(r.URL.Path) == "content" {
 			r.URL.RawQuery = "offset=garbled"
 		}
-		if m.refusing.Load() && path.Base(r.URL.Path) == "content" {
+		if loses := m.losing.Load(); m.refusing.Load() && path.Base(r.URL.Path) == "content" || loses != nil && (*loses)(r) {
 			return object.Errorf(object.KindUnavailable, "the request is lost")
 		}
 		if m.forgotten.Load() && r.Header.Get(api.HeaderSession) != "" {

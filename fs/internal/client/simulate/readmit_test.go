@@ -5,12 +5,15 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"net/http"
+	"path"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -124,6 +127,106 @@ func TestNewQuotaAdmitsWhatWasAccepted(t *testing.T) {
 					p.core.Release(h)
 				}
 				must(t, p.core.SyncAll(ctx))
+			})
+		})
+	}
+}
+
+// limit gives a file a legal hold, or its bucket a quota that the file's unsent data exceeds, or both.
+func (s *scenario) limit(name string, hold, quota bool) {
+	if hold {
+		s.relock(name, nil, new(true))
+	}
+	if quota {
+		must(s.t, errorOf(s.admin.SetQuota(s.t.Context(), bucket, api.Quota{Bytes: 1000})))
+	}
+}
+
+func TestOutageOfAReadmissionLosesNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		hold  bool
+		loses func(*http.Request) bool
+	}{
+		"succession":    {true, func(r *http.Request) bool { return path.Base(r.URL.Path) == "snap" }},
+		"room":          {false, func(r *http.Request) bool { return r.URL.Query().Has("room") }},
+		"grant":         {false, func(r *http.Request) bool { return path.Base(r.URL.Path) == "room" }},
+		"grace's claim": {false, func(r *http.Request) bool { return r.Header.Get(api.HeaderAccepted) != "" }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, s *scenario, writeback bool) {
+				s.enableLocks()
+				p := s.newProgram(s.mount("tenant", writeback, s.users[1]))
+				defer p.unmount()
+				h, want := p.leaveUnsent(t, object.Spot{Dir: s.root, Name: "file"}, syscall.O_WRONLY, 5000)
+				s.limit("file", c.hold, !c.hold)
+				p.losing.Store(&c.loses)
+				if err := p.core.Close(p.ctx, p, h, owner); !cluster.IsOutage(err) {
+					t.Errorf("the close: %v", err)
+				}
+				released := background(func() error { p.core.Release(h); return nil })
+				time.Sleep(time.Minute)
+				p.losing.Store(nil)
+				<-released
+				time.Sleep(time.Minute)
+				s.expectStored("file", "", want)
+			})
+		})
+	}
+}
+
+func TestHoldAndQuotaTogetherAdmitWhatWasAccepted(t *testing.T) {
+	for name, c := range acceptedChanges {
+		t.Run(name, func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, s *scenario, writeback bool) {
+				s.enableLocks()
+				p := s.newProgram(s.mount("tenant", writeback, s.users[1]))
+				defer p.unmount()
+				h, want := p.leaveUnsent(t, object.Spot{Dir: s.root, Name: name}, c.flags, c.size)
+				s.limit(name, true, true)
+				must(t, errors.Join(p.core.Close(p.ctx, p, h, owner), p.core.SyncAll(p.ctx)))
+				p.core.Release(h)
+				s.expectStored(name, "", want)
+			})
+		})
+	}
+}
+
+func TestSuccessorReadsAFileThatWasLockedWhileOpen(t *testing.T) {
+	withKeptProgram(t, &scenario{}, false, func(p *keptProgram) {
+		p.enableLocks()
+		h := p.reopen(p.closeFile(p.newFile(object.Spot{Dir: p.root, Name: "file"}, "old")), syscall.O_RDWR)
+		p.relock("file", nil, new(true))
+		p.check(p.kept.Upgrade(p.ctx, client.HandOver))
+		p.expect(h, "old")
+		p.closeFile(h)
+	})
+}
+
+func TestSynchronousWriteIsNotReadmitted(t *testing.T) {
+	for name, hold := range map[string]bool{"hold": true, "quota": false} {
+		t.Run(name, func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, s *scenario, writeback bool) {
+				s.enableLocks()
+				p := s.newProgram(s.mount("tenant", writeback, s.users[1]))
+				defer p.unmount()
+				at := object.Spot{Dir: s.root, Name: "file"}
+				h, _ := p.leaveUnsent(t, at, syscall.O_WRONLY, 0)
+				s.limit(at.Name, hold, !hold)
+				write := content.Write{Data: make([]byte, 5000), Sync: true}
+				written, err := p.core.Write(p.ctx, h, write)
+				must(t, err)
+				err = p.core.Writer.SyncWrite(p.ctx, p, h, written)
+				if hold && !object.IsKind(err, object.KindPermission) || !hold && !object.IsKind(err, object.KindQuota) {
+					t.Errorf("the write: %v", err)
+				}
+				if hold {
+					p.expectUnwritable(t, at, "old")
+				} else if _, err := p.core.Write(p.ctx, h, content.Write{Data: write.Data}); !errors.Is(err, syscall.EDQUOT) {
+					t.Errorf("a later buffered write: %v", err)
+				}
+				must(t, p.core.Close(p.ctx, p, h, owner))
+				p.core.Release(h)
+				s.expectStored(at.Name, "", []byte("old"))
 			})
 		})
 	}
