@@ -213,7 +213,11 @@ func (c *Client) saveLocked(ctx context.Context, ino object.InodeID) error {
 		return err
 	}
 	_, err = c.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
-		return nil, b.SnapLocked(ctx, ino, at.Dir, at.Name)
+		saver, ok := b.(cluster.LockSaver)
+		if !ok {
+			return nil, object.Errorf(object.KindPermission, "the file is locked, and the backend cannot save it as a version")
+		}
+		return nil, saver.SnapLocked(ctx, ino, at.Dir, at.Name)
 	})
 	return err
 }

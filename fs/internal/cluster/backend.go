@@ -55,8 +55,6 @@ type Backend interface {
 
 	// Snap saves a file's content as a version, if its bucket is versioned.
 	Snap(ctx context.Context, ino, dir object.InodeID, name string) error
-	// SnapLocked leaves a file's object lock to a version with its content.
-	SnapLocked(ctx context.Context, ino, dir object.InodeID, name string) error
 
 	Hold(ctx context.Context, inos []object.InodeID) error
 	Release(ctx context.Context, inos []object.InodeID) error
@@ -147,6 +145,11 @@ type Fingerprinter interface {
 	Fingerprints(ctx context.Context, ino object.InodeID, version uint64, off int64) ([]byte, error)
 }
 
+// LockSaver is the optional part of a Backend that leaves a file's object lock to a version with its content.
+type LockSaver interface {
+	SnapLocked(ctx context.Context, ino, dir object.InodeID, name string) error
+}
+
 // BucketStreamer is the optional part of a Backend that streams the changes of one bucket. whole says
 // that the cluster sends all changes instead.
 type BucketStreamer interface {
@@ -160,6 +163,7 @@ var (
 	_ RangeWriter   = REST{}
 	_ NameFinder    = REST{}
 	_ Fingerprinter = REST{}
+	_ LockSaver     = REST{}
 )
 
 func (c REST) Keep(ctx context.Context) (context.Context, Kept)  { return c.Client.Keep(ctx) }

@@ -11,6 +11,7 @@ import (
 var (
 	droppedGo = []string{
 		`api\.((Max)?Batch\w*|SeenState|Header(Overtakes|SavesVersions)|DelegatedCreate\.SavesVersions|DelegatedCreated\.Claimed): removed`,
+		`api\.RetryLimit: value changed`,
 		`Client\)\.(ApplyBatch|SetLandmark): removed`,
 		`Worker\)\.OutliveOldKeeper: removed`,
 		`recount\.Status\.WaitsForUpgrade: removed`,
