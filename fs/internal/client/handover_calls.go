@@ -43,7 +43,7 @@ func (c *Client) decidedName(caller context.Context, at object.Spot, forWriting 
 	ctx, end := c.Ops.BeginNow(caller)
 	defer end()
 	if c.dirs.additions.add(at); forWriting {
-		return c.Pipeline.GetRoom(ctx, ino)
+		return c.Pipeline.GetRoomOfOpen(ctx, ino)
 	}
 	return c.Pipeline.GetAttr(ctx, ino)
 }

@@ -273,13 +273,10 @@ func (w *Writer) Complete(caller context.Context, fl *File) error {
 	return nil
 }
 
-// fetchOpened returns an open file's inode, with its space if it has a writer. The cluster withholds that from
-// a file that can no longer be opened for writing, such as a locked one, whose handles must go on working.
+// fetchOpened returns an open file's inode, with its space if it has a writer.
 func (w *Writer) fetchOpened(ctx context.Context, fl *File) (*object.Inode, error) {
 	if fl.State().Writers > 0 {
-		if n, err := w.Pipeline.GetRoom(ctx, fl.ID); err == nil || cluster.LacksVerdict(err) {
-			return n, err
-		}
+		return w.Pipeline.GetRoomOfOpen(ctx, fl.ID)
 	}
 	return w.Pipeline.GetAttr(ctx, fl.ID)
 }

@@ -159,6 +159,15 @@ func (p *Pipeline) GetRoom(ctx context.Context, ino object.InodeID) (*object.Ino
 	return n, err
 }
 
+// GetRoomOfOpen is GetRoom for a file whose open has succeeded already. If the file can no longer be opened
+// for writing, such as a locked one, it comes without its space, so that its handles go on working.
+func (p *Pipeline) GetRoomOfOpen(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+	if n, err := p.GetRoom(ctx, ino); err == nil || cluster.LacksVerdict(err) {
+		return n, err
+	}
+	return p.GetAttr(ctx, ino)
+}
+
 // heldFile returns a file on which a step could be queued at once, or nil.
 func (p *Pipeline) heldFile(ino object.InodeID) *object.Inode {
 	if !p.Writeback {

@@ -3,6 +3,7 @@ package simulate
 import (
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -68,6 +69,29 @@ func TestSuccessorRepeatsNoUnlinkOverALaterFile(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSuccessorCompletesACreateOfAFileThatIsLockedSince(t *testing.T) {
+	t.Parallel()
+	withKeptProgram(t, &scenario{}, false, func(p *keptProgram) {
+		p.enableLocks()
+		p.delayResponses(300 * time.Millisecond)
+		created := background(func() error {
+			node := api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}
+			_, _, err := p.kept.Create(p.ctx, object.Spot{Dir: p.root, Name: "f"}, node, syscall.O_RDWR|syscall.O_EXCL)
+			return err
+		})
+		for _, err := p.admin.Lookup(p.ctx, p.root, "f"); err != nil; _, err = p.admin.Lookup(p.ctx, p.root, "f") {
+			time.Sleep(time.Millisecond)
+		}
+		heal := p.cutOff()
+		p.kept.Kill()
+		p.relock("f", nil, new(true))
+		heal()
+		if err := <-created; err != nil || p.kept.Kills() != 1 {
+			p.t.Errorf("after %d kills the create, which has made the file, returns %v", p.kept.Kills(), err)
+		}
+	})
 }
 
 // A node that denies access has not looked for the result of an earlier attempt.
