@@ -66,12 +66,11 @@ func TestEncryption(t *testing.T) {
 	if _, err := os.ReadFile(filepath.Join(m.Dir, "mine")); !errors.Is(err, syscall.EACCES) {
 		t.Errorf("the mount reads what a client keeps the key of: %v", err)
 	}
-	if err := os.WriteFile(filepath.Join(m.Dir, "mine"), []byte("x"), 0o644); !errors.Is(err, syscall.EACCES) {
-		t.Errorf("the mount writes what a client keeps the key of: %v", err)
+	if _, err := os.OpenFile(filepath.Join(m.Dir, "mine"), os.O_WRONLY|os.O_TRUNC, 0); !errors.Is(err, syscall.EACCES) {
+		t.Errorf("the mount opens for writing what a client keeps the key of: %v", err)
 	}
-	eventually(t, "the mount to give up the write", func() bool { return strings.Contains(m.Log(64<<10), "changes to a closed file were lost") })
-	if err := syncPath(m.Dir); !errors.Is(err, syscall.EACCES) {
-		t.Errorf("sync after the refused write: %v", err)
+	if err := syncPath(m.Dir); err != nil {
+		t.Errorf("sync after the refused open, which has lost nothing: %v", err)
 	}
 	mine, err := c.GetObject(t.Context(), &s3.GetObjectInput{Bucket: box, Key: aws.String("mine"), SSECustomerAlgorithm: aes, SSECustomerKey: key, SSECustomerKeyMD5: sum})
 	check(t, err)

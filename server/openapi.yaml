@@ -1284,7 +1284,7 @@ paths:
         The lock replaces the owner's existing locks in the range. The session must be registered (/fs/sessions/{session}). A request
         repeated with the same token gets the same response. A lock of the class `database` covers the whole file. While a session has one,
         other sessions' `posix` and `database` requests are refused (NoLocks), also those that would wait. An exclusive one is itself refused
-        while another session has a `posix` lock. During an upgrade from 0.5.0 the class is refused (Invalid).
+        while another session has a `posix` lock. Until the upgrade is finished, the class is refused (Invalid).
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LockRequest"}}}}
       responses: {"200": {$ref: "#/components/responses/LockAnswer"}, default: {$ref: "#/components/responses/Problem"}}
     get:
@@ -1346,7 +1346,7 @@ paths:
       summary: Register a session, so that it can take locks
       description: |
         The session must be renewed (PUT) within the lease in the response, counted from before the request. Otherwise it lapses. A lapsed
-        session ends when another one asks for a conflicting lock, after a day, or if too many have lapsed; during an upgrade from 0.5.0, at
+        session ends when another one asks for a conflicting lock, after a day, or if too many have lapsed; during an unfinished upgrade, at
         once. Mutations with its tokens are then refused (SessionEnded), and its locks are released.
       responses: {"200": {$ref: "#/components/responses/Lease"}, default: {$ref: "#/components/responses/Problem"}}
     put:
@@ -1400,7 +1400,7 @@ paths:
       description: >-
         The references live in the memory of this node. Renew them within 30 seconds, and send them again after moving to another node. One
         that is not renewed is stored in the cluster, and lasts until it is released, its session is evicted, or a day has passed. During an
-        upgrade from 0.5.0 it ends instead.
+        unfinished upgrade it ends instead.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/HoldRequest"}}}}
       responses: {"204": {description: Held}, default: {$ref: "#/components/responses/Problem"}}
   /fs/release:
