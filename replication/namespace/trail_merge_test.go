@@ -30,7 +30,8 @@ func checkFullTrail(t *testing.T, protocol uint64) {
 	for i := range int64(maxTrail - 1) {
 		r.Trail = r.Trail.with(trailItem{author: authorOf(holder), last: uint64(20 + i), written: apart(i)}, protocol)
 	}
-	if r.Trail = r.Trail.with(trailItem{last: 50}, protocol); r.changedByOthers(Author{Holder: holder}, 10, &wholeFile) {
+	r.Trail = r.Trail.with(trailItem{last: 50}, protocol)
+	if r.changedByOthers(Author{Holder: holder}, 10, &wholeFile) {
 		t.Error("another client's chmod has made the holder's writes look foreign")
 	}
 }

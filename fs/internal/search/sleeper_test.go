@@ -49,7 +49,8 @@ func (j *job) sleepWithALock() bool {
 	if oneIn(j.rng, 2) && j.has(writebackMounts) {
 		mode = writebackMounts
 	}
-	if s.process.mount = j.site.mount(mode, j.rng); s.process.mount == nil {
+	s.process.mount = j.site.mount(mode, j.rng)
+	if s.process.mount == nil {
 		return false
 	}
 	defer s.unmount()
@@ -120,7 +121,8 @@ func (s *sleeper) compete(rival *api.Client, way int, patience time.Duration) (r
 	case 4:
 		free = take(ctx, rival, ino, s.lock, patience)
 	}
-	if r.asked = way > 1; free {
+	r.asked = way > 1
+	if free {
 		r.freed, r.stored = time.Now(), s.stored()
 	}
 	_ = rival.CloseLease(ctx) // otherwise it lapses

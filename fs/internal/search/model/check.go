@@ -98,7 +98,8 @@ func (h *History) Check(limit time.Duration) error {
 	slices.SortStableFunc(all, func(a, b *step) int { return cmp.Compare(a.Start, b.Start) })
 	known := h.hints(all)
 	for _, s := range all {
-		if s.hints = known; slices.ContainsFunc(all, func(q *step) bool { return q.isConditional() && q.End < s.Start && s.Start < q.deadline }) {
+		s.hints = known
+		if slices.ContainsFunc(all, func(q *step) bool { return q.isConditional() && q.End < s.Start && s.Start < q.deadline }) {
 			s.stamp = s.Start
 		}
 	}
